@@ -11,6 +11,7 @@ pub(crate) mod seams;
 pub(crate) mod signal;
 pub(crate) mod slot;
 pub(crate) mod task_stack;
+pub(crate) mod throttle;
 pub(crate) mod timer_queue;
 pub(crate) mod wait_group;
 pub mod warning;

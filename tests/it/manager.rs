@@ -5,6 +5,7 @@ mod forced;
 mod input;
 mod label;
 mod limits;
+mod losses;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod namespace;

@@ -18,6 +18,7 @@ mod network;
 mod quorum;
 mod secrets;
 mod sentinel;
+mod sentinel_reports;
 mod sharding;
 #[cfg(feature = "tls")]
 mod tls;

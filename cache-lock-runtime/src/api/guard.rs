@@ -105,7 +105,8 @@ impl LockGuard {
 
     /// Extends the lease to end `duration` from now, unless it already ends later.
     ///
-    /// Range: 100 ms to 24 h.
+    /// Range: 100 ms to 24 h. No renewal is needed for most of a long extension, so a loss on the
+    /// server is noticed only then, or after a reconnect.
     ///
     /// # Errors
     /// The same as [`UnfencedGuard::extend`].
@@ -199,7 +200,7 @@ enum GuardState {
 
 impl UnfencedGuard {
     pub(crate) fn new(manager: Arc<Core>, acquired: Acquired, waited: Duration) -> Self {
-        let prefix = manager.counts.acquired(&acquired.lease.key, waited);
+        let prefix = manager.counts.acquired(&acquired.lease, waited);
         manager.renewer.enter(&acquired.lease);
 
         // A set counts once, when it is complete.
@@ -300,7 +301,8 @@ impl UnfencedGuard {
 
     /// Extends the lease to end `duration` from now, unless it already ends later.
     ///
-    /// Range: 100 ms to 24 h.
+    /// Range: 100 ms to 24 h. No renewal is needed for most of a long extension, so a loss on the
+    /// server is noticed only then, or after a reconnect.
     ///
     /// # Errors
     /// - [`LockError::Lost`] if the lease has already ended.

@@ -4,6 +4,7 @@
 //! A key has at most one acquisition in flight, however many callers wait for it.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::{
         Arc, MutexGuard,
@@ -25,10 +26,9 @@ use crate::{
         machine::Machine,
         messages::{Adoption, ReleaseOutcome, ReleaseRequest},
     },
-    store::{Acquisition, Backend, LocalStore, Progress, Pushes, Store},
+    store::{Acquisition, Backend, LocalStore, Pushes, Store},
     telemetry::counts::Counts,
     types::{
-        error::LostReason,
         fence::TokenRange,
         key::LockKey,
         kind::{Lane, LockKind, PERMITS_PER_REQUEST},
@@ -41,13 +41,17 @@ use crate::{
         catch_panic::catch_panic,
         clock::Instant,
         log,
+        mutex::Mutex,
         signal::wake_all,
+        throttle::Throttle,
         timer_queue::{TimerId, TimerQueue},
     },
 };
 
+mod expected;
 mod key_map;
 mod lock_set;
+mod losses;
 mod pushes;
 mod requests;
 #[cfg(test)]
@@ -77,6 +81,9 @@ pub(crate) struct KeyQueues {
     yield_times: YieldTimes,
     timers: TimerQueue<Arc<KeyEntry>>,
     counts: Arc<Counts>,
+    late_losses: Throttle,
+    /// The keys whose records without an expiry were reported.
+    without_expiry: Mutex<BTreeSet<LockKey>>,
     draining: AtomicBool,
     closed: AtomicBool,
 }
@@ -120,6 +127,8 @@ impl KeyQueues {
             yield_times: YieldTimes::new(fastrand::u64(..)),
             timers: TimerQueue::precise(),
             counts,
+            late_losses: Throttle::default(),
+            without_expiry: Mutex::default(),
             draining: AtomicBool::new(false),
             closed: AtomicBool::new(false),
         }
@@ -177,7 +186,17 @@ impl KeyQueues {
         now: Instant,
     ) -> Ending {
         let Acquired { lease, entry } = acquired;
-        self.apply_event(entry, entry.lock(), now, |machine| {
+        let mut state = entry.lock();
+
+        // A store in memory reports its losses itself. A quorum's release cannot distinguish a loss
+        // from the restart of one server.
+        if in_time && self.local.is_none() && self.waiting == Waiting::Listed {
+            state.expected.insert(lease);
+        } else {
+            state.expected.remove(&lease.owner);
+        }
+
+        self.apply_event(entry, state, now, |machine| {
             let Some(request) = end_section(machine, lease, in_time) else { return Ending::Done };
             let Some(store) = self.local() else { return Ending::Release(request) };
 
@@ -253,25 +272,6 @@ impl KeyQueues {
     pub(crate) fn leases(&self, key: &LockKey, lane: Lane) -> Vec<Arc<Lease>> {
         let Some(entry) = self.keys.get(key, lane) else { return Vec::new() };
         entry.lock().queue.leases().cloned().collect()
-    }
-
-    /// Marks a lease as lost because its record is gone, along with any other leases that its
-    /// tenure has by now.
-    pub(crate) fn lose_tenure(self: &Arc<Self>, lease: &Lease) {
-        lease.lose(LostReason::Gone);
-        self.record_is_gone(&lease.key, &lease.owner);
-    }
-
-    /// Ends all leases under a token.
-    pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
-        let Some(entry) = self.keys.get(key, token.lane()) else { return };
-
-        // Outside the key's mutex, since a loss runs wakers and log subscribers.
-        for lease in self.apply(&entry, |machine| machine.on_record_gone(token)) {
-            lease.lose(LostReason::Gone);
-        }
-
-        self.apply(&entry, |machine| machine.replace_lost_tenure());
     }
 
     /// The lease with the entry of its key. `None` if the key has no entry.
@@ -379,7 +379,7 @@ impl KeyQueues {
         now: Instant,
         event: impl FnOnce(&mut Machine<'_>) -> R,
     ) -> (R, Option<Arc<dyn Acquisition>>) {
-        let EntryState { queue, timer, time, request } = &mut *state;
+        let EntryState { queue, timer, time, request, expected } = &mut *state;
         // Another event may have been applied since the clock was read. A key's time never goes
         // backwards.
         *time = now.max(*time);
@@ -417,18 +417,19 @@ impl KeyQueues {
         if is_unwanted && let Some((pending, _)) = request {
             let is_withdrawn = pending.progress.withdraw();
             if is_withdrawn {
+                if let Some(old) = pending.request.kind.old() {
+                    expected.end_request(old);
+                }
                 machine.drop_request();
             }
         }
 
-        let acquisition = machine.effects.acquire.take().map(|request| {
-            Arc::new(KeyAcquisition {
-                queues: Arc::clone(self),
-                entry: Arc::clone(entry),
-                request,
-                progress: Progress::default(),
-            })
-        });
+        let acquire = machine.effects.acquire.take();
+        if let Some(old) = acquire.as_ref().and_then(|request| request.kind.old()) {
+            expected.add_request(old);
+        }
+
+        let acquisition = acquire.map(|request| KeyAcquisition::new(self, entry, request));
         // Dropped last, so that a shutdown also waits for what follows from the response.
         let _finished = match &acquisition {
             Some(next) => request.replace((Arc::clone(next), self.driver.running())),
@@ -465,8 +466,8 @@ impl KeyQueues {
         if let Some(check) = effects.check {
             self.check_share(entry, *check, env.now);
         }
-        for token in effects.verify {
-            self.verify(&entry.key, token);
+        if !effects.verify.is_empty() {
+            self.verify_in_background(&entry.key, effects.verify);
         }
 
         wake_all(effects.wake);

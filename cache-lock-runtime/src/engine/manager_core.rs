@@ -41,6 +41,8 @@ pub(crate) struct Core {
     pub(crate) has_warned_of_retain: AtomicBool,
     pub(crate) has_warned_of_fair: AtomicBool,
     pub(crate) has_warned_of_namespace: AtomicBool,
+    #[cfg(feature = "serde")]
+    pub(crate) failed_refreshes: crate::util::throttle::Throttle,
     pub(crate) namespace: Namespace,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,

@@ -168,7 +168,8 @@ impl Renewer {
     fn on_timer(&self, lease: &Arc<Lease>) -> bool {
         let state = lease.state_at(Instant::now());
         if !state.is_active() {
-            if state.lost_reason().is_some() {
+            if let Some(reason) = state.lost_reason() {
+                self.counts.lost_lease(lease, reason);
                 self.list_as_lost(lease);
 
                 // The local waiters need not wait for the body to end.
@@ -470,9 +471,14 @@ fn full_extension(lease: &Lease, now: Instant) -> Extension {
 
 fn extension(lease: &Lease, now: Instant) -> Extension {
     let mut extension = full_extension(lease, now);
-    // After a reconnect, a lease without renewal is checked too. That must not prolong it.
-    if !lease.settings.renew {
-        extension.expire = extension.expire.min(lease.deadline() - now);
+    let remaining = lease.deadline() - now;
+
+    if remaining > extension.expire {
+        // The check after a reconnect restores an `extend` that the server may have lost.
+        extension.expire = remaining + drift(remaining);
+    } else if !lease.settings.renew {
+        // That check must not prolong a lease without renewal.
+        extension.expire = remaining;
     }
     extension
 }

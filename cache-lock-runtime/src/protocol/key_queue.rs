@@ -28,6 +28,10 @@ pub(crate) struct KeyQueue {
     pub(super) backoff: Backoff,
     /// The outage that fails the requests has been reported.
     pub(super) has_reported_outage: bool,
+    /// A caller has had to wait for the holders of this manager.
+    pub(super) has_local_contention: bool,
+    /// A push that reports a forced release may have been lost.
+    pub(super) may_be_revoked: bool,
     /// The error of the last response, if that was undecided.
     pub(super) undecided: Option<BackendError>,
     /// Present if the last response has found the lock taken, or was undecided.
@@ -55,6 +59,8 @@ impl KeyQueue {
             requested_arrival: None,
             backoff: Backoff::new(random),
             has_reported_outage: false,
+            has_local_contention: false,
+            may_be_revoked: false,
             undecided: None,
             last_seen: None,
             yield_due: Instant::FAR,

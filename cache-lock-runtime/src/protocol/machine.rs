@@ -81,6 +81,11 @@ impl Machine<'_> {
         }
         self.queue.waiters.push(waiter);
 
+        if self.queue.leases().next().is_some() {
+            self.queue.has_local_contention = true;
+            self.verify_holders();
+        }
+
         match &mut self.queue.phase {
             _ if self.env.lane == Lane::Permit => self.join_permits(waiter, is_first),
             Phase::Idle => self.request_first(None),

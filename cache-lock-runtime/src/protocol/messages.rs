@@ -275,7 +275,11 @@ impl ReleaseRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ReleaseOutcome {
-    /// The lock was held until the release. It is now free, retained, or held by the next holder.
+    /// No loss is known. The lock is now free, retained, or held by the next holder.
+    ///
+    /// This does not prove that the lock was held until the release. The server is not consulted if
+    /// the lock is retained or goes to a waiter of the same manager. The manager still counts such a
+    /// loss later, in [`LockStats::lost`](crate::LockStats::lost).
     Released,
     /// The lease had already ended, so another holder may have had the lock since.
     AlreadyExpired,

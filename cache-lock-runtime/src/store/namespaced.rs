@@ -258,6 +258,10 @@ impl Acquisition for QualifiedAcquisition {
         self.inner.progress()
     }
 
+    fn pass_missed(&self) {
+        self.inner.pass_missed();
+    }
+
     fn complete(&self, result: Result<AcquireResponse, AcquireError>) {
         self.inner.complete(result);
     }

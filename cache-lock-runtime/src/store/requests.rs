@@ -17,6 +17,10 @@ pub(crate) trait Acquisition: Send + Sync {
     /// The store calls [`Progress::begin`] before it sends or completes the request.
     fn progress(&self) -> &Progress;
 
+    /// Reports, before the result, that a pass has not found the old token's record.
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis reports it"))]
+    fn pass_missed(&self) {}
+
     /// Delivers the result. It may submit further requests, so the store must hold none of its
     /// mutexes during the call.
     fn complete(&self, result: Result<AcquireResponse, AcquireError>);

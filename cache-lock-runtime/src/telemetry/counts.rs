@@ -9,7 +9,7 @@ use std::{
 use super::metrics::{Counted, LockMetrics, Prefix};
 use crate::{
     protocol::effects::LeaseEvent,
-    types::{key::LockKey, kind::LockKind, lease::Lease},
+    types::{error::LostReason, key::LockKey, kind::LockKind, lease::Lease},
     util::clock::Instant,
 };
 
@@ -24,7 +24,8 @@ pub struct LockStats {
     pub contended: u64,
     /// How many acquisitions failed because of a server failure.
     pub failed: u64,
-    /// How many leases ended before their body finished or their guard was released.
+    /// How many leases ended before their body finished or their guard was released. That includes
+    /// the locks whose release found that the server had lost them.
     pub lost: u64,
     /// How often a lock passed from one caller of this manager to the next without a request.
     pub handed_over: u64,
@@ -95,12 +96,25 @@ impl Counts {
     }
 
     /// Counts an acquisition. Returns the prefix under which to count its release.
-    pub(crate) fn acquired(&self, key: &LockKey, waited: Duration) -> Prefix {
+    pub(crate) fn acquired(&self, lease: &Lease, waited: Duration) -> Prefix {
         self.acquired.fetch_add(1, Ordering::Relaxed);
 
-        let prefix = self.metrics.prefix(key);
-        self.metrics.acquired(prefix, waited);
+        let prefix = self.metrics.prefix(&lease.key);
+        // The metric counts calls, and the call of a set may still fail.
+        if !lease.settings.is_in_set {
+            self.metrics.acquired(prefix, waited);
+        }
         prefix
+    }
+
+    /// Counts the call of a set that has all its locks, under the prefix of the first.
+    pub(crate) fn acquired_set(&self, first: &LockKey, waited: Duration) {
+        self.metrics.acquired(self.metrics.prefix(first), waited);
+    }
+
+    /// Counts the call of a set that has acquired all its locks, but has not kept them.
+    pub(crate) fn failed_set(&self, first: &LockKey) {
+        self.metrics.failed(self.metrics.prefix(first));
     }
 
     /// Counts a caller that found the lock held, and timed out or did not wait.
@@ -124,11 +138,23 @@ impl Counts {
         self.metrics.held(prefix, now - lease.acquired());
 
         if !in_time {
-            self.lost.fetch_add(1, Ordering::Relaxed);
             // A lease that was released after its deadline has no recorded loss.
             let reason = lease.state().lost_reason().unwrap_or_else(|| lease.expiry_reason());
-            self.metrics.lost(prefix, reason);
+            self.lost_lease(lease, reason);
         }
+    }
+
+    /// Counts the loss of a lease, unless it has been counted.
+    pub(crate) fn lost_lease(&self, lease: &Lease, reason: LostReason) {
+        let is_new = lease.mark_counted();
+        if is_new {
+            self.lost(&lease.key, reason);
+        }
+    }
+
+    pub(crate) fn lost(&self, key: &LockKey, reason: LostReason) {
+        self.lost.fetch_add(1, Ordering::Relaxed);
+        self.metrics.lost(self.metrics.prefix(key), reason);
     }
 
     /// Counts a successful or failed renewal.

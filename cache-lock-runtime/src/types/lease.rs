@@ -43,6 +43,10 @@ use crate::util::{
     warning,
 };
 
+/// The end of each warning about a record that is gone.
+pub(crate) const CAUSES_OF_LOSS: &str = "Redis may have evicted it, restarted or failed over, or it \
+                                         was released by force; check the server with `cache-lock doctor`";
+
 /// The part of a lease that never changes.
 #[derive(Debug)]
 pub(crate) struct LeaseTerms {
@@ -68,6 +72,8 @@ pub(crate) struct Lease {
     acquired: RisingInstant,
     deadline: RisingInstant,
     expires_by: RisingInstant,
+    /// Its loss has been counted.
+    is_counted: AtomicBool,
     /// The caller has received the lock, so `hold_at_least` applies.
     has_begun: AtomicBool,
     /// Until when the lock is kept for the process that presents its ticket.
@@ -104,6 +110,7 @@ impl Lease {
             acquired: RisingInstant::new(acquired),
             deadline: RisingInstant::new(deadline),
             expires_by: RisingInstant::new(expires_by),
+            is_counted: AtomicBool::new(false),
             has_begun: AtomicBool::new(false),
             ticket: OnceLock::new(),
             inner_calls: OnceLock::new(),
@@ -229,8 +236,16 @@ impl Lease {
             let key = &self.key;
             let fence = self.fence();
             let held = self.acquired().elapsed();
-            log::warn!(warning = warning::LOCK_LOST, %key, fence, ?held, "lock lost: {reason}");
+            let advice = (reason == LostReason::Gone).then_some(CAUSES_OF_LOSS);
+            log::warn!(
+                warning = warning::LOCK_LOST, %key, fence, ?held, advice, "lock lost: {reason}"
+            );
         }
+    }
+
+    /// Returns true only once, since both the manager and the holder may find a loss.
+    pub(crate) fn mark_counted(&self) -> bool {
+        !self.is_counted.swap(true, Ordering::Relaxed)
     }
 
     /// Notifies the holder of a shutdown. Returns false if the holder already knew, or the lease

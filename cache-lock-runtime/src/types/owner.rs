@@ -7,7 +7,7 @@ use std::{
     process,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
 };
 
@@ -261,7 +261,9 @@ impl TokenSource {
             Purpose::Permit(limit) => write!(text, "{SHARE}{limit}"),
         };
 
-        let written = Arc::new(Written { source: Arc::clone(self), serial, random, purpose, text });
+        let source = Arc::clone(self);
+        let is_forgotten = AtomicBool::new(false);
+        let written = Arc::new(Written { source, serial, random, purpose, text, is_forgotten });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
     }
@@ -337,6 +339,7 @@ impl TokenSource {
                     // The token is no longer in use, so it is only released. Any lane can do that.
                     purpose: Purpose::Exclusive,
                     text: token.to_owned(),
+                    is_forgotten: AtomicBool::new(false),
                 });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
@@ -379,6 +382,7 @@ struct Written {
     random: u64,
     purpose: Purpose,
     text: String,
+    is_forgotten: AtomicBool,
 }
 
 impl Drop for Written {
@@ -408,6 +412,17 @@ impl OwnerToken {
             TokenForm::Local(..) => None,
             TokenForm::Written(written) => Some(written),
         }
+    }
+
+    /// Notes a further release of the token, which may overtake that of its holder.
+    pub(crate) fn forget(&self) {
+        if let Some(written) = self.written() {
+            written.is_forgotten.store(true, Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.written().is_some_and(|written| written.is_forgotten.load(Ordering::SeqCst))
     }
 
     fn purpose(&self) -> Purpose {

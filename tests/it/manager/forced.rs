@@ -15,7 +15,11 @@ simulated! {
         readers_are_notified,
         permits_are_notified,
         exclusive_holder_is_notified,
-        adopter_is_notified;
+        adopter_is_notified,
+        waiter_behind_a_revoked_holder_gets_the_lock,
+        second_try_behind_a_revoked_holder_gets_the_lock,
+        revoked_permit_is_free_for_its_manager;
+    each_store: forcing_manager_gets_the_lock_at_once;
 }
 
 /// A manager whose inbox is open on the server of `room`.
@@ -97,4 +101,51 @@ async fn full_server_accepts_a_forced_release() {
         assert!(token > writer.token());
         assert_eq!(server.cli(&["EXISTS", key]), "0");
     }
+}
+
+/// The manager has met no contention, so it gets no push.
+async fn forcing_manager_gets_the_lock_at_once(store: TestStore) {
+    let locks = store.manager().await;
+    let hung = locks.acquire("room", &PATIENT).await.expect("it is free");
+
+    locks.force_release("room").await.expect("the store is there").expect("it is held");
+
+    assert!(hung.is_lost());
+    assert!(locks.try_acquire("room", &PATIENT).await.expect("no failure").is_some());
+}
+
+async fn waiter_behind_a_revoked_holder_gets_the_lock(store: TestStore) {
+    for subscribes_before in [false, true] {
+        let locks = store.manager().await;
+        let hung = locks.acquire("room", &PATIENT).await.expect("it is free");
+
+        force(&store).await;
+        if subscribes_before {
+            release(locks.acquire("{room}:2", &PATIENT.retain(ms(1))).await.expect("free")).await;
+            sleep(ms(100)).await;
+        }
+
+        release(locks.acquire("room", &PATIENT.timeout(ms(100))).await.expect("it is free")).await;
+        assert!(hung.is_lost());
+    }
+}
+
+async fn second_try_behind_a_revoked_holder_gets_the_lock(store: TestStore) {
+    let locks = store.manager().await;
+    let _hung = locks.acquire("room", &PATIENT).await.expect("it is free");
+
+    force(&store).await;
+    drop(locks.try_acquire("room", &PATIENT).await.expect("no failure"));
+    sleep(ms(100)).await;
+
+    assert!(locks.try_acquire("room", &PATIENT).await.expect("no failure").is_some());
+}
+
+async fn revoked_permit_is_free_for_its_manager(store: TestStore) {
+    let locks = store.manager().await;
+    let _hung = locks.acquire_permit("room", 1, &PATIENT).await.expect("it is free");
+
+    force(&store).await;
+
+    drop(locks.acquire_permit("room", 1, &PATIENT.timeout(ms(100))).await.expect("it is free"));
 }

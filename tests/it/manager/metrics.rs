@@ -35,6 +35,7 @@ on_each_store!(
 simulated! {
     each_store:
         calls_count_by_their_outcomes,
+        set_counts_as_one_call,
         waiters_and_hand_overs_count,
         renewals_count_by_their_outcomes;
     alone:
@@ -101,6 +102,29 @@ async fn calls_count_by_their_outcomes(store: TestStore) {
     let of_locks = numbers.iter().map(|(name, number)| (name.as_str(), *number));
     let of_locks = of_locks.filter(|(name, _)| name.contains("prefix=")).collect::<Vec<_>>();
     assert_eq!(of_locks, expected);
+}
+
+async fn set_counts_as_one_call(store: TestStore) {
+    let holder = store.manager().await;
+    let last = holder.acquire("job:3", &PATIENT).await.expect("it is free");
+
+    let recorder = recorder();
+    let _local = set_default_local_recorder(&recorder);
+    let locks = store.manager().await;
+    let keys = ["job:1", "job:2", "job:3"];
+    let calls = |outcome| {
+        number(&recorder, &format!("cache_lock_acquisitions_total{{prefix=job,outcome={outcome}}}"))
+    };
+
+    locks.acquire_all(keys, &PATIENT.timeout(ms(100))).await.expect_err("the last one is held");
+    assert_eq!((calls("acquired"), calls("contended")), (0.0, 1.0));
+    assert_eq!((locks.stats().acquired, locks.stats().contended), (2, 1));
+
+    release(last).await;
+    drop(locks.acquire_all(keys, &PATIENT).await.expect("they are free"));
+    assert_eq!((calls("acquired"), calls("contended")), (1.0, 1.0));
+    assert_eq!(number(&recorder, "cache_lock_wait_seconds_count{prefix=job}"), 1.0);
+    assert_eq!(locks.stats().acquired, 5);
 }
 
 async fn waiters_and_hand_overs_count(store: TestStore) {

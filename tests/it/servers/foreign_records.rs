@@ -1,17 +1,21 @@
 //! Records that other clients have left under our key names. They are recognised as foreign, and
 //! never modified.
 
+use std::ops::ControlFlow;
+
 use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome};
 use test_support::{LONG_LEASE, RedisServer};
 
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
     store::ONCE,
 };
 
 simulated! {
     alone:
-        record_without_expiry_is_held_and_reported;
+        record_without_expiry_is_held_and_reported,
+        record_without_expiry_causes_one_warning;
 }
 
 const FENCE: &str = "room:{room}:fence";
@@ -138,4 +142,21 @@ async fn replacement_of_held_lock_is_left_alone() {
             server.cli(&["DEL", "room"]);
         }
     }
+}
+
+async fn record_without_expiry_causes_one_warning() {
+    let log = Log::record();
+    let (server, locks) = start().await;
+    server.cli(&["MSET", "skipped", "1", "led", "1"]);
+    server.cli(&["SET", "expiring", "1", "EX", "100"]);
+
+    for key in ["skipped", "expiring", "skipped"] {
+        assert!(locks.try_acquire(key, &ONCE).await.expect("no failure").is_none());
+    }
+    let campaign = locks.lead("led", &ONCE, async |_| ControlFlow::Break(()));
+    assert!(tokio::time::timeout(ms(10_000), campaign).await.is_err());
+
+    let warnings = log.matching(|record| record.message().contains("no expiry"));
+    let keys = Vec::from_iter(warnings.iter().map(|warning| warning.field("key")));
+    assert_eq!(keys, ["skipped", "led"]);
 }

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, on_each_store_but_quorum},
     timing::round_trip,
@@ -21,7 +22,7 @@ on_each_store_but_quorum!(
 
 simulated! {
     without_quorum: expired_value_is_not_returned, one_refreshes_and_others_do_not_wait;
-    alone: late_refresh_gets_new_value;
+    alone: late_refresh_gets_new_value, refresh_on_a_full_server_warns_at_a_limited_rate;
 }
 
 /// Records a value for two hours, and treats it as stale after one.
@@ -142,4 +143,22 @@ async fn late_refresh_gets_new_value() {
     proxy.set(Direction::Replies, Fault::Pass);
     assert_eq!(refreshing.await.expect("no panic").ok(), Some(2));
     assert_eq!(work.begun(), 2);
+}
+
+async fn refresh_on_a_full_server_warns_at_a_limited_rate() {
+    let log = Log::record();
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    let work = Work::that_waits();
+    recorded(&locks, &work).await;
+    store.server().expect("it is on Redis").cli(&["CONFIG", "SET", "maxmemory", "1"]);
+
+    for _ in 0..15 {
+        assert_eq!(call(locks.clone(), STALE, work.clone()).await.ok(), Some(1));
+        sleep(ms(1000)).await;
+    }
+
+    let warnings = log.matching(|record| record.message().contains("not refreshed"));
+    assert_eq!(warnings.len(), 2);
+    assert!(warnings[0].field("error").contains("memory"), "{warnings:?}");
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cache_lock::{BackendErrorKind, LockError};
 
+use crate::losses::Losses;
 use crate::plan::{Key, Kind, Manner, Request};
 use crate::time::{Millis, Span};
 
@@ -35,6 +36,7 @@ pub(crate) struct History {
     pub(crate) nodes: BTreeMap<Key, usize>,
     /// What the servers and the live managers still have long after the last call.
     pub(crate) leftovers: Vec<String>,
+    pub(crate) losses: Losses,
 }
 
 #[derive(Debug, Clone, Hash)]

@@ -5,6 +5,7 @@
 
 mod calls;
 mod history;
+mod losses;
 mod plan;
 mod rules;
 mod sale;

@@ -3,6 +3,7 @@
 mod bounds;
 mod excuses;
 mod findings;
+mod losses;
 mod occupancy;
 mod once;
 mod outcomes;
@@ -22,6 +23,7 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
 
     let mut findings = Findings::default();
     run.check_safety(&mut findings);
+    run.check_losses(&mut findings);
     run.check_outcomes(&mut findings);
     run.check_computations(&mut findings);
     run.check_progress(&mut findings);

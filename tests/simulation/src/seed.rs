@@ -13,6 +13,7 @@ use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
 use crate::history::{self, History};
+use crate::losses::LossRecorder;
 use crate::plan::{Job, Plan};
 use crate::rules::{self, Findings, Rule};
 use crate::time::{self, Millis, ms, sleep, sleep_until};
@@ -104,6 +105,9 @@ fn judge(seed: u64) -> Verdict {
 }
 
 async fn execute(plan: &Plan) -> History {
+    let recorder = LossRecorder::default();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+
     trace::event(format_args!("{}", plan.setup));
     let world = Arc::new(World::start(&plan.setup).await);
     time::start();
@@ -126,6 +130,7 @@ async fn execute(plan: &Plan) -> History {
     history.fences = keys.iter().map(|&key| (key, world.fence(key))).collect();
     history.nodes = keys.iter().filter_map(|&key| Some((key, world.node_of(key)?))).collect();
     history.leftovers = world.leftovers();
+    history.losses = recorder.losses();
     history
 }
 

@@ -91,7 +91,10 @@ pub(crate) async fn acquire_all(
         };
         match checked {
             Ok(()) => break,
-            Err(error) if now >= end => return Err(error),
+            Err(error) if now >= end => {
+                manager.counts.failed_set(first);
+                return Err(error);
+            }
             // A lock was lost while the caller waited for another, or could not be extended.
             Err(_) => guards.clear(),
         }
@@ -103,6 +106,7 @@ pub(crate) async fn acquire_all(
         guard.lease().begin();
     }
 
+    manager.counts.acquired_set(first, started.elapsed());
     Ok(LockSet { guards })
 }
 

@@ -479,6 +479,8 @@ impl LockManagerBuilder {
             order: LockOrder::new(self.strict),
             attempt_timeout,
             counts,
+            #[cfg(feature = "serde")]
+            failed_refreshes: Default::default(),
             sections: Default::default(),
             minimum_holds: Default::default(),
             closed: AtomicBool::new(false),

@@ -24,6 +24,9 @@ impl LockManager {
     /// unreachable, and log one warning for each outage. Each candidate sends one request a
     /// second. On a quorum, it polls each server about 20 times a second.
     ///
+    /// If the options have [`OnLost::Finish`](crate::OnLost::Finish), also through `options_for`, the
+    /// term must watch [`lost`](LockGuard::lost). Otherwise each loss adds a leader.
+    ///
     /// A [`drain`](Self::drain) waits for the term without notifying it, and cancels it after the
     /// grace. Signal the term first, so that it returns between two jobs.
     ///

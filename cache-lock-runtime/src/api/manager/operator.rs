@@ -112,7 +112,11 @@ impl LockManager {
     ) -> Result<Option<FencingToken>, LockError> {
         let forced =
             self.core.backend.operator.force_release(key, token, self.reply_deadline()).await;
-        forced.map_err(|error| self.unanswered(key, error))
+        let token = forced.map_err(|error| self.unanswered(key, error))?;
+
+        // Its own holders may get no push, and would keep this manager's other callers out.
+        self.core.queues.verify_all(key).await;
+        Ok(token)
     }
 
     /// Sends any command to the server that keeps the locks, for the `cache-lock` command. It may

@@ -14,7 +14,7 @@ use std::{
     },
 };
 
-use super::requests::KeyAcquisition;
+use super::{expected::Expected, requests::KeyAcquisition};
 use crate::{
     driver::Running,
     protocol::key_queue::KeyQueue,
@@ -53,13 +53,15 @@ pub(super) struct EntryState {
     pub(super) time: Instant,
     /// The request that is queued or in flight. A shutdown waits for it.
     pub(super) request: Option<(Arc<KeyAcquisition>, Running)>,
+    pub(super) expected: Expected,
 }
 
 impl KeyEntry {
     fn new(HashedKey { hash, key, lane }: HashedKey) -> Self {
         let time = Instant::now();
         let queue = KeyQueue::new(hash ^ time.as_nanos());
-        let state = Mutex::new(EntryState { queue, timer: None, time, request: None });
+        let expected = Expected::default();
+        let state = Mutex::new(EntryState { queue, timer: None, time, request: None, expected });
         Self { key, lane, hash, gone: AtomicBool::new(false), state }
     }
 
@@ -69,6 +71,7 @@ impl KeyEntry {
         self.lane = lane;
         self.hash = hash;
         self.state.get_mut().queue.reset();
+        self.state.get_mut().expected = Expected::default();
         *self.gone.get_mut() = false;
     }
 

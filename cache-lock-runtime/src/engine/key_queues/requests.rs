@@ -1,6 +1,12 @@
 //! The requests that the engine hands to the store, and the events that their responses become.
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{
+    slice,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use super::{KeyEntry, KeyQueues};
 use crate::{
@@ -10,15 +16,53 @@ use crate::{
         ReleaseRequest,
     },
     store::{Acquisition, Deadline, Progress, Release},
-    types::{error::BackendError, key::LockKey, lease::attempt, owner::OwnerToken},
+    types::{error::BackendError, key::LockKey, lease::attempt},
     util::{clock::Instant, log, mutex::Mutex, slot::Slot},
 };
 
+/// The most keys for which a record without an expiry is reported.
+const MAX_REPORTED_KEYS: usize = 100;
+
 pub(super) struct KeyAcquisition {
-    pub(super) queues: Arc<KeyQueues>,
-    pub(super) entry: Arc<KeyEntry>,
+    queues: Arc<KeyQueues>,
+    entry: Arc<KeyEntry>,
     pub(super) request: AcquireRequest,
     pub(super) progress: Progress,
+    /// The request is a pass, and has not found the old token's record.
+    has_missed: AtomicBool,
+}
+
+impl KeyAcquisition {
+    pub(super) fn new(
+        queues: &Arc<KeyQueues>,
+        entry: &Arc<KeyEntry>,
+        request: AcquireRequest,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            queues: Arc::clone(queues),
+            entry: Arc::clone(entry),
+            request,
+            progress: Progress::default(),
+            has_missed: AtomicBool::new(false),
+        })
+    }
+
+    /// A caller that skips its job, or waits without a timeout, would never report such a record.
+    fn warn_of_missing_expiry(&self) {
+        let key = &self.entry.key;
+
+        let mut reported = self.queues.without_expiry.lock();
+        let is_new = reported.len() < MAX_REPORTED_KEYS && reported.insert(key.clone());
+        drop(reported);
+
+        if is_new {
+            log::warn!(
+                %key,
+                "the lock's key has no expiry, so it may never become free; if it is a leftover, \
+                 remove it with `cache-lock release --force`, and otherwise choose another key"
+            );
+        }
+    }
 }
 
 impl Acquisition for KeyAcquisition {
@@ -30,10 +74,21 @@ impl Acquisition for KeyAcquisition {
         &self.progress
     }
 
+    fn pass_missed(&self) {
+        self.has_missed.store(true, Ordering::Relaxed);
+    }
+
     fn complete(&self, result: Result<AcquireResponse, AcquireError>) {
-        if result.is_err() {
-            self.queues.counts.failed_request(&self.entry.key);
+        if let Some(old) = self.request.kind.old() {
+            self.queues.check_record(&self.entry, old, self.has_missed.load(Ordering::Relaxed));
         }
+
+        match result {
+            Ok(AcquireResponse::Busy { remaining: None, .. }) => self.warn_of_missing_expiry(),
+            Ok(_) => {}
+            Err(_) => self.queues.counts.failed_request(&self.entry.key),
+        }
+
         self.queues.apply(&self.entry, |machine| machine.on_response(&self.request.token, result));
     }
 }
@@ -62,6 +117,9 @@ impl Release for KeyRelease {
     }
 
     fn failed(&self, error: &BackendError) {
+        // The attempt may have been executed, so a retry that misses the record proves nothing.
+        self.queues.check_record(&self.entry, &self.request.token, false);
+
         let caller = match self.request.awaited_until {
             Some(_) => self.caller.lock().clone(),
             None => self.caller.lock().take(),
@@ -73,6 +131,9 @@ impl Release for KeyRelease {
     }
 
     fn complete(&self, outcome: Option<ReleaseOutcome>) {
+        let is_missing = outcome == Some(ReleaseOutcome::AlreadyExpired);
+        self.queues.check_record(&self.entry, &self.request.token, is_missing);
+
         let was_passed_on =
             !self.queues.apply(&self.entry, |machine| machine.on_released(&self.request.token));
 
@@ -118,21 +179,6 @@ impl KeyQueues {
         });
     }
 
-    /// Ends the leases of a token if its record is gone. The extension is too short to change the
-    /// record.
-    pub(super) fn verify(self: &Arc<Self>, key: &LockKey, token: OwnerToken) {
-        let queues = Arc::clone(self);
-        let check = [Extension { key: key.clone(), token, expire: Duration::from_millis(1) }];
-
-        self.driver.spawn(async move {
-            let deadline = Deadline::at(Instant::now() + queues.attempt);
-            let result = queues.store.extend(&check, deadline).await;
-            if result.is_ok_and(|(_, extended)| extended == [Extended::Gone]) {
-                queues.record_is_gone(&check[0].key, &check[0].token);
-            }
-        });
-    }
-
     pub(super) fn release_in_background(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
@@ -148,6 +194,8 @@ impl KeyQueues {
         request: ReleaseRequest,
         caller: Option<Arc<ReleaseSlot>>,
     ) -> Arc<dyn Release> {
+        entry.lock().expected.add_request(&request.token);
+
         Arc::new(KeyRelease {
             queues: Arc::clone(self),
             entry: Arc::clone(entry),

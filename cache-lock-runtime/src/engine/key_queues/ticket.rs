@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::KeyQueues;
+use super::{KeyEntry, KeyQueues};
 use crate::{
     driver::Running,
     protocol::messages::{ReleaseOutcome, ReleaseRequest},
@@ -15,6 +15,12 @@ impl KeyQueues {
     /// `until` is the ticket's expiry. The request that keeps the lock may be executed before this
     /// one, later, or never.
     pub(crate) fn take_back_ticket(self: &Arc<Self>, lease: &Lease, until: Instant) {
+        // This request may overtake that one, and remove the record first.
+        let entry = self.keys.get(&lease.key, Lane::Exclusive);
+        if let Some(entry) = &entry {
+            entry.lock().expected.add_request(&lease.owner);
+        }
+
         let request = ReleaseRequest::new(
             lease.owner.clone(),
             lease.settings.expire,
@@ -24,6 +30,7 @@ impl KeyQueues {
         self.store.release(&[Arc::new(TakeBack {
             queues: Arc::clone(self),
             key: lease.key.clone(),
+            entry,
             request: ReleaseRequest { unkeeps: Some(until), ..request },
             _running: self.driver.running(),
         })]);
@@ -33,9 +40,18 @@ impl KeyQueues {
 struct TakeBack {
     queues: Arc<KeyQueues>,
     key: LockKey,
+    entry: Option<Arc<KeyEntry>>,
     request: ReleaseRequest,
     /// A shutdown waits for this request.
     _running: Running,
+}
+
+impl TakeBack {
+    fn check_record(&self, is_missing: bool) {
+        if let Some(entry) = &self.entry {
+            self.queues.check_record(entry, &self.request.token, is_missing);
+        }
+    }
 }
 
 impl Release for TakeBack {
@@ -47,10 +63,14 @@ impl Release for TakeBack {
         &self.request
     }
 
-    fn failed(&self, _: &BackendError) {}
+    fn failed(&self, _: &BackendError) {
+        self.check_record(false);
+    }
 
-    /// The manager's own waiters are on no waiting list, so no grant reaches them.
-    fn complete(&self, _: Option<ReleaseOutcome>) {
+    fn complete(&self, outcome: Option<ReleaseOutcome>) {
+        self.check_record(outcome == Some(ReleaseOutcome::AlreadyExpired));
+
+        // The manager's own waiters are on no waiting list, so no grant reaches them.
         if let Some(entry) = self.queues.keys.get(&self.key, Lane::Exclusive) {
             self.queues.apply(&entry, |machine| {
                 machine.on_released(&self.request.token);

@@ -103,9 +103,25 @@ impl Machine<'_> {
         }
     }
 
-    /// Assumes the worst after the inbox was disconnected: a grant or a demand may have been lost.
+    /// Verifies the holders that keep local callers out, if their forced release may have gone
+    /// unnoticed. Waiting readers check their share anyway.
+    pub(super) fn verify_holders(&mut self) {
+        let queue = &mut *self.queue;
+        let is_due = queue.may_be_revoked && queue.has_local_contention && self.env.demandable;
+
+        if is_due && self.env.lane != Lane::Read {
+            queue.may_be_revoked = false;
+            self.effects.verify.extend(queue.leases().map(|lease| lease.owner.clone()));
+        }
+    }
+
+    /// Assumes the worst after the inbox was disconnected: any push may have been lost.
     pub(crate) fn on_missed_pushes(&mut self) {
         self.queue.permits.others = true;
+
+        let has_holders = self.queue.leases().next().is_some();
+        self.queue.may_be_revoked = has_holders;
+        self.verify_holders();
 
         match &mut self.queue.phase {
             Phase::Registered(Registered {
@@ -129,6 +145,8 @@ impl Machine<'_> {
     /// Releases a lock that a late request acquired under a retired owner token. That request's
     /// lease length is unknown here, so the release is retried for the longest lease.
     fn forget(&mut self, token: OwnerToken) {
+        token.forget();
+
         let expires_by = self.env.now + MAX_EXPIRE;
         self.effects.release = Some(ReleaseRequest::new(token, self.env.attempt, expires_by));
     }

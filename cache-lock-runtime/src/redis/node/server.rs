@@ -52,6 +52,11 @@ pub(crate) trait Failover: Send + Sync {
     /// A connection attempt to the primary has failed, or takes long.
     fn note_unusable(&self);
 
+    /// Adds to a failed connection attempt why the primary may be out of date.
+    fn explain(&self, error: BackendError) -> BackendError {
+        error
+    }
+
     /// Why [`primary`](Self::primary) is still waiting, if it is.
     fn why_unknown(&self) -> Option<BackendError>;
 }
@@ -221,11 +226,13 @@ impl Server {
             return error;
         }
 
-        let unknown = self.endpoint.failover.as_ref().and_then(|failover| failover.why_unknown());
-        unknown.unwrap_or_else(|| {
-            let message = "the server did not accept a connection in time";
-            BackendError::new(BackendErrorKind::Timeout, message)
-        })
+        let message = "the server did not accept a connection in time";
+        let error = BackendError::new(BackendErrorKind::Timeout, message);
+
+        match &self.endpoint.failover {
+            Some(failover) => failover.why_unknown().unwrap_or_else(|| failover.explain(error)),
+            None => error,
+        }
     }
 
     /// Waits until another server is the primary.
@@ -260,7 +267,8 @@ impl Server {
                 if result.is_err() {
                     failover.note_unusable();
                 }
-                return result.map_err(|error| error.at("the primary", &primary.name()));
+                let explain = |error| failover.explain(error).at("the primary", &primary.name());
+                return result.map_err(explain);
             }
         }
     }

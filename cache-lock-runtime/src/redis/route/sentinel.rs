@@ -1,9 +1,9 @@
 //! Finds the primary of a service through its sentinels.
 //!
-//! A task for each sentinel subscribes to its failovers, and also polls it. If sentinels disagree,
-//! the highest configuration epoch counts, because one that is cut off still names the old primary.
-//! For the same reason a sentinel's last reply counts for a while after it has gone, unless that
-//! primary is unusable and a live majority names another. A new manager waits for a majority.
+//! A task for each sentinel subscribes to its failovers, and also polls it. [`reports`] decides if
+//! they disagree. A new manager waits for a majority.
+
+mod reports;
 
 use std::{
     collections::HashMap,
@@ -23,6 +23,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use self::reports::{
+    NamedPrimary, Report, common_failure, dissent, forget_outvoted, has_majority, is_settled,
+    names_another, outcome,
+};
 use crate::{
     driver::Driver,
     redis::node::{
@@ -38,16 +42,16 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         owner::TokenSource,
     },
-    util::{clock::Instant, log, slot::Slot},
+    util::{clock::Instant, log, mutex::Mutex, slot::Slot},
 };
 
 /// The time between two polls of a sentinel. Its notification may be lost, or its machine gone.
 const POLL: Duration = Duration::from_secs(1);
 /// The longest pause before a sentinel is tried again.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a sentinel's last reply counts after the sentinel has gone. It is limited because
-/// epochs restart when an operator reconfigures all sentinels.
-const MEMORY: Duration = Duration::from_secs(60);
+/// A failure or a disagreement is logged after this time. Shorter ones are part of each restart or
+/// failover.
+const TOLERATED: Duration = Duration::from_secs(10);
 
 /// What a sentinel publishes after a failover.
 const SWITCHED: &str = "+switch-master";
@@ -65,30 +69,23 @@ pub(crate) struct Sentinels {
     /// names a primary.
     majority_deadline: OnceLock<Instant>,
     warned_of_minority: AtomicBool,
+    disagreement: Mutex<Episode>,
 }
 
-/// What is known about one sentinel.
-#[derive(Clone, Default)]
-struct Report {
-    /// The primary that it reported last, and when.
-    named: Option<(NamedPrimary, Instant)>,
-    /// Why it is not responding now.
-    failure: Option<BackendError>,
+/// A problem that is logged once, if it lasts.
+#[derive(Default)]
+struct Episode {
+    since: Option<Instant>,
+    is_logged: bool,
 }
 
-impl Report {
-    /// The primary that the sentinel reported, if that report still counts.
-    fn primary(&self) -> Option<&NamedPrimary> {
-        let (named, at) = self.named.as_ref()?;
-        (self.failure.is_none() || Instant::now() < *at + MEMORY).then_some(named)
+impl Episode {
+    /// Notes that the problem exists. Returns true once, when it has lasted for `tolerated`.
+    fn is_due(&mut self, tolerated: Duration) -> bool {
+        let since = *self.since.get_or_insert_with(Instant::now);
+
+        since.elapsed() >= tolerated && !mem::replace(&mut self.is_logged, true)
     }
-}
-
-#[derive(Clone)]
-struct NamedPrimary {
-    /// Rises with each failover.
-    epoch: u64,
-    address: Address,
 }
 
 impl Sentinels {
@@ -107,6 +104,7 @@ impl Sentinels {
             begun: AtomicBool::new(false),
             majority_deadline: OnceLock::new(),
             warned_of_minority: AtomicBool::new(false),
+            disagreement: Mutex::default(),
         }
     }
 
@@ -135,11 +133,7 @@ impl Sentinels {
 
         let grace = self.settings.connect_timeout / 5;
         let deadline = *self.majority_deadline.get_or_init(|| Instant::now() + grace);
-        let is_settled = |all: &Vec<Report>| {
-            has_majority(all)
-                || all.iter().all(|report| report.named.is_some() || report.failure.is_some())
-        };
-        let settled = async { drop(all.wait_for(is_settled).await) };
+        let settled = async { drop(all.wait_for(|all| is_settled(all)).await) };
         let _ = timeout(deadline - Instant::now(), settled).await;
 
         if !has_majority(&self.reports.borrow()) {
@@ -188,11 +182,23 @@ impl Sentinels {
 
     async fn follow(self: Arc<Self>, number: usize) {
         let mut random = Rng::with_seed(TokenSource::number());
-        loop {
-            let Err(error) = self.listen(number).await;
+        let mut outage = Episode::default();
 
+        loop {
+            let Err(error) = self.listen(number, &mut outage).await;
+
+            // Until a primary is known, the callers get the error.
+            let has_primary = matches!(outcome(&self.reports.borrow()), Some(Ok(_)));
+            let tolerated = if error.is_transient() { TOLERATED } else { Duration::ZERO };
             let sentinel = &*self.sentinels[number].name();
-            log::debug!(sentinel, %error, "the request to the sentinel failed; trying again");
+            if has_primary && outage.is_due(tolerated) {
+                log::warn!(
+                    sentinel, %error,
+                    "a sentinel cannot be queried; without any sentinel, a failover goes unnoticed"
+                );
+            } else {
+                log::debug!(sentinel, %error, "the request to the sentinel failed; trying again");
+            }
             self.note(number, Err(error));
 
             sleep(PAUSE.mul_f64(random.f64())).await;
@@ -200,7 +206,11 @@ impl Sentinels {
     }
 
     /// Polls a sentinel until it fails, and queries it at once when it announces a failover.
-    async fn listen(&self, number: usize) -> Result<Infallible, BackendError> {
+    async fn listen(
+        &self,
+        number: usize,
+        outage: &mut Episode,
+    ) -> Result<Infallible, BackendError> {
         let connecting =
             timeout(self.settings.connect_timeout, self.connect(&self.sentinels[number]));
         let connected = connecting.await.map_err(|_| silent())?;
@@ -210,6 +220,7 @@ impl Sentinels {
             let reply = timeout(self.settings.attempt, self.query(&mut connection)).await;
             let named = reply.map_err(|_| silent())??;
             self.note(number, Ok(named));
+            *outage = Episode::default();
 
             if mem::take(&mut connection.has_skipped_push) {
                 continue;
@@ -298,6 +309,25 @@ impl Sentinels {
                 "another server is the primary"
             );
         }
+
+        self.warn_of_disagreement();
+    }
+
+    fn warn_of_disagreement(&self) {
+        let Some(other) = dissent(&self.reports.borrow()) else {
+            *self.disagreement.lock() = Episode::default();
+            return;
+        };
+
+        let is_due = self.disagreement.lock().is_due(TOLERATED);
+        if is_due {
+            log::warn!(
+                server = &*self.name(),
+                ignored = &*other,
+                "the sentinels name different primaries, so processes that reach different sentinels \
+                 may not exclude each other; check them with `cache-lock doctor`"
+            );
+        }
     }
 }
 
@@ -338,60 +368,21 @@ impl Failover for Arc<Sentinels> {
         self.reports.send_if_modified(|all| forget_outvoted(all));
     }
 
+    fn explain(&self, error: BackendError) -> BackendError {
+        match common_failure(&self.reports.borrow()) {
+            Some(cause) => {
+                let message = format!(
+                    "no sentinel can be queried ({cause}), and the last known primary fails: {error}"
+                );
+                BackendError::new(error.kind(), message).with_source(error)
+            }
+            None => error,
+        }
+    }
+
     fn why_unknown(&self) -> Option<BackendError> {
         outcome(&self.reports.borrow()).is_none().then(silent)
     }
-}
-
-/// Chooses the primary from all reports. Returns an error if all sentinels have failed, and `None`
-/// if one may still report.
-fn outcome(all: &[Report]) -> Option<Result<Address, BackendError>> {
-    // If no sentinel is reachable, use the last report, however old: the primary may still be up.
-    let last = || latest(all.iter().filter_map(|report| Some(&report.named.as_ref()?.0)));
-    if let Some(named) = latest(all.iter().filter_map(Report::primary)).or_else(last) {
-        return Some(Ok(named.address.clone()));
-    }
-
-    let failures: Option<Vec<_>> = all.iter().map(|report| report.failure.as_ref()).collect();
-    let failures = failures?;
-
-    // A permanent failure is the most useful one to report.
-    let failure = failures.iter().find(|error| !error.is_transient()).or(failures.first());
-    failure.map(|&error| Err(error.clone()))
-}
-
-/// Forgets the reports of unreachable sentinels, if most sentinels are live and agree on another
-/// primary. The live ones have a lower epoch after `SENTINEL REMOVE` and `MONITOR`. Returns whether
-/// anything was forgotten.
-fn forget_outvoted(all: &mut [Report]) -> bool {
-    let live = || all.iter().filter(|report| report.failure.is_none()).filter_map(Report::primary);
-    let Some(of_live) = latest(live()).map(|named| named.address.clone()) else { return false };
-
-    let votes = live().filter(|named| named.address.is_same(&of_live)).count();
-    let is_outvoted = 2 * votes > all.len() && names_another(all, &of_live);
-    if !is_outvoted {
-        return false;
-    }
-
-    for report in all.iter_mut().filter(|report| report.failure.is_some()) {
-        report.named = None;
-    }
-    true
-}
-
-/// Whether most sentinels have named a primary, at any time.
-fn has_majority(all: &[Report]) -> bool {
-    2 * all.iter().filter(|report| report.named.is_some()).count() > all.len()
-}
-
-/// Returns the report with the highest epoch. The first one wins a tie, so that clients do not
-/// switch back and forth.
-fn latest<'a>(named: impl Iterator<Item = &'a NamedPrimary>) -> Option<&'a NamedPrimary> {
-    named.reduce(|latest, next| if next.epoch > latest.epoch { next } else { latest })
-}
-
-fn names_another(all: &[Report], from: &Address) -> bool {
-    matches!(outcome(all), Some(Ok(primary)) if !primary.is_same(from))
 }
 
 /// Describes a sentinel's error so that it cannot be mistaken for a server's.
@@ -428,61 +419,4 @@ fn silent() -> BackendError {
 fn unreadable_reply() -> BackendError {
     let message = "this endpoint is not a sentinel; use the sentinels' ports in the URL";
     BackendError::new(BackendErrorKind::Configuration, message)
-}
-
-#[cfg(test)]
-mod tests {
-    use redis::IntoConnectionInfo as _;
-
-    use super::*;
-
-    /// A sentinel that names the server at a port.
-    fn names(epoch: u64, port: u16) -> Report {
-        let info = ("127.0.0.1", port).into_connection_info().expect("an address");
-        let address = Address::new(info, &RedisSettings::default()).expect("valid settings");
-        let named = NamedPrimary { epoch, address };
-        Report { named: Some((named, Instant::now())), failure: None }
-    }
-
-    fn gone(report: Report) -> Report {
-        let failure = BackendError::new(BackendErrorKind::Unreachable, "it is gone");
-        Report { failure: Some(failure), ..report }
-    }
-
-    fn port(all: &[Report]) -> Option<u16> {
-        let primary = outcome(all)?.expect("a sentinel names one");
-        primary.name().rsplit_once(':')?.1.parse().ok()
-    }
-
-    #[test]
-    fn latest_configuration_counts() {
-        assert_eq!(port(&[names(3, 1), names(4, 2), names(3, 1)]), Some(2));
-        assert_eq!(port(&[Report::default(), names(0, 1), gone(Report::default())]), Some(1));
-        // Sentinels that disagree within one epoch do not make clients switch back and forth.
-        assert_eq!(port(&[names(1, 1), names(1, 2)]), Some(1));
-        let others = [Report::default(), gone(Report::default())];
-        assert!(outcome(&others).is_none(), "one may still name it");
-    }
-
-    /// The remaining sentinel may be cut off from the others, together with the old primary.
-    #[test]
-    fn word_of_sentinel_outlives_it_for_a_while() {
-        assert_eq!(port(&[names(3, 1), gone(names(4, 2))]), Some(2));
-
-        let mut forgotten = gone(names(4, 2));
-        if let Some((_, at)) = &mut forgotten.named {
-            *at = Instant::from_nanos(0);
-        }
-        assert_eq!(port(&[names(3, 1), forgotten.clone()]), Some(1));
-        assert_eq!(port(&[forgotten]), Some(2), "no sentinel is there");
-    }
-
-    #[test]
-    fn permanent_failure_is_reported() {
-        let wrong = BackendError::new(BackendErrorKind::Configuration, "it has no such service");
-        let wrong = Report { named: None, failure: Some(wrong) };
-        let outcome = outcome(&[gone(Report::default()), wrong]);
-        let error = outcome.expect("all have failed").err().expect("none names a primary");
-        assert_eq!(error.kind(), BackendErrorKind::Configuration);
-    }
 }

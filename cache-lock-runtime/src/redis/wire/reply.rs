@@ -26,6 +26,7 @@ const ACQUIRED: i64 = 1;
 const LEFT_FREE: i64 = 2;
 const PERMITTED: i64 = 3;
 const LIST_RESET: i64 = 4;
+const PASS_MISSED: i64 = 5;
 const READERS_HOLD: i64 = 1;
 const PERMITS_HOLD: i64 = 2;
 const WRITER_WAITS: i64 = 3;
@@ -104,12 +105,19 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             let count = usize::try_from(*count).ok()?;
             Some(AcquireResponse::Permitted { count, sent_at, others: *others > 0, next })
         }
+        [Value::Int(PASS_MISSED), reply] => read_acquired(reply, sent_at),
         [Value::Int(LIST_RESET)] => Some(AcquireResponse::ListReset),
         [Value::Int(LEFT_FREE), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })
         }
         _ => None,
     }
+}
+
+/// The inner reply of a pass that has not found the old token's record.
+pub(crate) fn read_missed_pass(value: &Value) -> Option<&Value> {
+    let [Value::Int(PASS_MISSED), reply] = value.as_sequence()? else { return None };
+    Some(reply)
 }
 
 /// The fencing tokens that a script has reserved: the highest as text, and their count.
@@ -159,7 +167,7 @@ pub(crate) fn read_released(value: &Value) -> Option<bool> {
 /// Whether a reply to `acquire` or `release` says that the user may not read the
 /// waiting list, or not publish.
 pub(crate) fn reports_denial(value: &Value) -> bool {
-    match value {
+    match read_missed_pass(value).unwrap_or(value) {
         Value::Int(GRANT_DENIED) => true,
         Value::Array(reply) => matches!(
             &reply[..],

@@ -214,3 +214,18 @@ fn batch_is_equivalent_to_single_requests() {
         assert_eq!(batched.records(), singly.records(), "seed {seed}");
     }
 }
+
+/// On Kvrocks, a record can expire between two commands of a script.
+#[test]
+fn record_that_expires_during_a_script_stays_gone() {
+    let server = RedisServer::start();
+    let run = |functions: &str, call: &str| {
+        server.cli(&["EVAL", &format!("{functions}\n{call}"), "1", "room"])
+    };
+
+    run(include_str!("lua/mark.lua"), "return mark(KEYS[1], 'token')");
+    assert_eq!(server.cli(&["EXISTS", "room"]), "0");
+
+    let count = "return read_shares(KEYS[1], 'cl3:r1,0, token=5000').count";
+    assert_eq!(run(include_str!("lua/shares.lua"), count), "0");
+}

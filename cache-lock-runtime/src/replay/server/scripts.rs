@@ -5,7 +5,9 @@ use lock_model::{Action, Config, Kinds, Request, Step, trace};
 use std::sync::LazyLock;
 
 use super::*;
-use crate::{protocol::messages::RequestKind, types::owner::Purpose};
+use crate::{
+    protocol::messages::RequestKind, redis::wire::reply::read_missed_pass, types::owner::Purpose,
+};
 
 const STEPS: usize = 400;
 /// Nanoseconds on the clock, which has run for much longer than a request takes.
@@ -173,6 +175,12 @@ fn replay(
 
         let (value, pushes) = server.serve(&store_request)?;
         server.check_response(&store_request, &value, served)?;
+        if let Request::Pass { token, .. } = served.request {
+            let was_held = before.lock.is_some_and(|lock| lock.token == token);
+            if was_held == read_missed_pass(&value).is_some() {
+                return Err(format!("a pass misreports its old record: {value:?}"));
+            }
+        }
         server.check_pushes(&pushes, served, &step.after, tokens)?;
     }
 

@@ -218,13 +218,26 @@ where
         let options = self.options.lock_options().timeout(Duration::ZERO);
         let key = self.id.key.clone();
         let access = acquire::Access::exclusive(self.settings.fenced);
-        let Ok(guard) = acquire::acquire(self.manager, key, &options, access).await else {
-            return stale;
+        let guard = match acquire::acquire(self.manager, key, &options, access).await {
+            Ok(guard) => guard,
+            Err(error) => {
+                self.warn_of_refresh(&error);
+                return stale;
+            }
         };
 
         let fresh = self.refresh_under(record, &guard, compute).await;
         release(guard).await;
         fresh.unwrap_or(stale)
+    }
+
+    /// On a full server, each call for a stale value fails in this way.
+    fn warn_of_refresh(&self, error: &LockError) {
+        if let LockError::Backend { source, .. } = error
+            && let Some(unlogged) = self.manager.failed_refreshes.admit()
+        {
+            log::warn!(key = %self.id.key, error = %source, unlogged, "recorded value not refreshed");
+        }
     }
 
     /// Returns the recorded value if it is fresh. Otherwise it computes and records a new one.

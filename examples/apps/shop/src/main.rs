@@ -13,6 +13,7 @@ use std::{env, error::Error, io, time::Duration};
 use cache_lock::LockManager;
 use mongodb::{Client, bson::doc, options::ClientOptions};
 use tokio::{net::TcpListener, signal, sync::oneshot, time::timeout};
+use tracing_appender::non_blocking::NonBlockingBuilder;
 
 use crate::store::Store;
 
@@ -23,7 +24,10 @@ const STEP: Duration = Duration::from_secs(2);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt().with_writer(io::stderr).init();
+    // A writer that blocks would stop the renewals of all locks. This one drops lines instead.
+    let (log, _flush) =
+        NonBlockingBuilder::default().buffered_lines_limit(10_000).finish(io::stderr());
+    tracing_subscriber::fmt().with_writer(log).init();
 
     let redis = env::var("REDIS_URL").map_err(|_| "set REDIS_URL, e.g. redis://localhost")?;
     let mongo = env::var("MONGODB_URI").map_err(|_| "set MONGODB_URI to a replica set")?;

@@ -13,7 +13,7 @@ use super::{EXPIRE, RENEWED, extensions, proxied};
 use crate::common::{
     simulated::simulated,
     store::{PATIENT, loss},
-    timing::{ATTEMPT, validity, warm_up},
+    timing::{ATTEMPT, assert_within, pttl_of, validity, warm_up},
 };
 
 simulated! {
@@ -22,6 +22,7 @@ simulated! {
         server_may_restart_with_its_data,
         server_may_freeze_for_while,
         server_that_lost_its_data_is_noticed,
+        extension_that_the_server_has_lost_is_restored,
         lease_is_lost_at_expiry_if_server_is_silent,
         lease_is_lost_at_expiry_if_server_is_dead;
 }
@@ -146,4 +147,23 @@ async fn loss_is_noticed_on_runtime_without_timers() {
     });
     wait_until("the loss is noticed", || waiting.is_finished());
     assert_eq!(waiting.join().expect("no panic"), LostReason::Expired);
+}
+
+/// A replica that has missed the extension becomes the primary.
+async fn extension_that_the_server_has_lost_is_restored() {
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    for options in [RENEWED, RENEWED.renew(false)] {
+        let (server, proxy, locks) = proxied().await;
+        let guard = locks.acquire("room", &options).await.expect("it is free");
+        guard.extend(HOUR).await.expect("it is held");
+
+        server.cli(&["PEXPIRE", "room", "2000"]);
+        proxy.cut();
+        sleep(3 * EXPIRE).await;
+
+        let remaining = guard.remaining();
+        assert!(remaining <= validity(HOUR) - 3 * EXPIRE, "the check prolongs the lease");
+        assert_within(pttl_of(&server, "room"), remaining + remaining / 100..=HOUR);
+    }
 }

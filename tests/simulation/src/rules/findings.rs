@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, fmt};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rule {
     Exclusion,
+    CountedLoss,
+    FalseLoss,
     Record,
     Tokens,
     Fence,
@@ -27,8 +29,10 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::Exclusion,
+        Self::CountedLoss,
+        Self::FalseLoss,
         Self::Record,
         Self::Tokens,
         Self::Fence,
@@ -55,6 +59,8 @@ impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Exclusion => "holders exclude each other",
+            Self::CountedLoss => "an overlap after a data loss is counted",
+            Self::FalseLoss => "no record is reported as gone without a data loss",
             Self::Record => "a record outlasts its lease",
             Self::Tokens => "fencing tokens rise",
             Self::Fence => "the fence covers the last token",

@@ -21,7 +21,7 @@ use crate::{
         node::failure::{Failure, unexpected},
         wire::{
             call::Call,
-            reply::{read_acquired, reports_denial},
+            reply::{read_acquired, read_missed_pass, reports_denial},
         },
     },
     store::{Acquisition, Pushes},
@@ -86,6 +86,11 @@ impl Link {
         exchange: Exchange,
     ) {
         let Exchange { reply, sent_at, connection } = exchange;
+        // A pass is always alone in its request.
+        if form == AcquireForm::Single && reply.as_ref().ok().and_then(read_missed_pass).is_some() {
+            all[0].pass_missed();
+        }
+
         let read = |value| self.read_acquisition(value, sent_at, connection);
         let keys = all.iter().map(|one| &one.request().key);
 

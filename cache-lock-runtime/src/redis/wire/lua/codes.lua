@@ -1,7 +1,7 @@
 -- The codes in replies. reply.rs has the same names.
 
 -- The first element of an acquisition's reply.
-local BUSY, ACQUIRED, LEFT_FREE, PERMITTED, LIST_RESET = 0, 1, 2, 3, 4
+local BUSY, ACQUIRED, LEFT_FREE, PERMITTED, LIST_RESET, PASS_MISSED = 0, 1, 2, 3, 4, 5
 -- The last element of a BUSY reply from a record of shares: why the requester has to wait.
 local READERS_HOLD, PERMITS_HOLD, WRITER_WAITS = 1, 2, 3
 -- Replaces the number of other waiters if the user may not use the waiting list.

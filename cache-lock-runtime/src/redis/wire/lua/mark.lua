@@ -4,7 +4,9 @@
 
 -- Marks the record without changing its expiry. Returns whether the server permitted the write.
 local function mark(lock, token)
-  return not redis.pcall('SET', lock, token .. '+', 'KEEPTTL').err
+  -- On Kvrocks, a record can expire during a script. Without XX, it would return without an expiry.
+  local marked = redis.pcall('SET', lock, token .. '+', 'XX', 'KEEPTTL')
+  return marked and not marked.err
 end
 
 -- Returns the owner token of a record, and whether the record is marked.

@@ -11,14 +11,16 @@
 --
 -- Returns the result of `request`. If the lock is left free, after a yield or because the user may
 -- not publish, it returns {LEFT_FREE, 1 if the requester is on the waiting list, 1 if the user may
--- not grant the lock}.
+-- not grant the lock}. After a mismatch, it returns {PASS_MISSED, the result of `request`}.
 
 local range_size, waits = ARGV[3], ARGV[4] == '1'
 local record = redis.pcall('GET', KEYS[1])
 local marked = record == ARGV[5] .. '+'
 if record ~= ARGV[5] and not marked then
   redis.pcall('ZREM', KEYS[3], ARGV[5])
-  return request(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], range_size, ARGV[4])
+  local reply = request(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], range_size, ARGV[4])
+  local has_failed = type(record) == 'table' or type(reply) == 'table' and reply.err
+  return has_failed and reply or {PASS_MISSED, reply}
 end
 
 local waiting = ARGV[6] == '0' or marked and redis.pcall('ZCARD', KEYS[3]) or 0

@@ -19,7 +19,8 @@ local function read_shares(lock, record)
   local function last_end()
     return tonumber(entries:sub(-16):match('=(%d+)$')) or 0
   end
-  local now = ttl < 0 and 0 or math.max(math.max(last_end(), shares.bar) - ttl, 0)
+  -- A `ttl` of -2 means that the record has expired during the script, as it can on Kvrocks.
+  local now = ttl == -1 and 0 or math.max(math.max(last_end(), shares.bar) - math.max(ttl, 0), 0)
 
   from = 1
   while true do

@@ -1,0 +1,126 @@
+//! Records that are gone from the server: how the manager finds them, and what it then reports.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{KeyEntry, KeyQueues};
+use crate::{
+    protocol::messages::{Extended, Extension},
+    store::Deadline,
+    types::{
+        error::LostReason,
+        key::LockKey,
+        kind::Lane,
+        lease::{CAUSES_OF_LOSS, Lease, State},
+        owner::OwnerToken,
+    },
+    util::{clock::Instant, log, warning},
+};
+
+impl KeyQueues {
+    /// Marks a lease as lost because its record is gone, along with any other leases that its
+    /// tenure has by now.
+    pub(crate) fn lose_tenure(self: &Arc<Self>, lease: &Lease) {
+        self.lose(lease);
+        self.record_is_gone(&lease.key, &lease.owner);
+    }
+
+    /// Ends all leases under a token.
+    pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
+        let Some(entry) = self.keys.get(key, token.lane()) else { return };
+
+        // Outside the key's mutex, since a loss runs wakers and log subscribers.
+        for lease in self.apply(&entry, |machine| machine.on_record_gone(token)) {
+            self.lose(&lease);
+        }
+
+        // A retained lock has no lease that could report its loss.
+        if entry.lock().expected.miss(token) {
+            self.report_late_loss(key);
+        }
+
+        self.apply(&entry, |machine| machine.replace_lost_tenure());
+    }
+
+    fn lose(&self, lease: &Lease) {
+        // This comes first, since the holder may release the lease as soon as it is lost.
+        if lease.state().is_active()
+            && let Some(entry) = self.keys.get(&lease.key, lease.settings.lane)
+        {
+            entry.lock().expected.remove(&lease.owner);
+        }
+
+        lease.lose(LostReason::Gone);
+        if let State::Lost(reason) = lease.state() {
+            self.counts.lost_lease(lease, reason);
+        }
+    }
+
+    /// Handles the end of a release or a pass. `is_missing`: it has certainly not found the record.
+    pub(super) fn check_record(&self, entry: &KeyEntry, token: &OwnerToken, is_missing: bool) {
+        let mut state = entry.lock();
+        if !is_missing {
+            return state.expected.remove(token);
+        }
+
+        state.expected.end_request(token);
+        let is_lost = state.expected.miss(token);
+        drop(state);
+
+        if is_lost {
+            self.report_late_loss(&entry.key);
+        }
+    }
+
+    /// Reports a loss that no caller has seen. An evicting server can cause one in each section.
+    fn report_late_loss(&self, key: &LockKey) {
+        self.counts.lost(key, LostReason::Gone);
+
+        if let Some(unlogged) = self.late_losses.admit() {
+            log::warn!(
+                warning = warning::LOCK_LOST, %key, unlogged,
+                "lock lost before its release, so another holder may have run at the same time; {CAUSES_OF_LOSS}"
+            );
+        }
+    }
+
+    /// Ends the leases of a key whose records are gone.
+    pub(crate) async fn verify_all(self: &Arc<Self>, key: &LockKey) {
+        for lane in [Lane::Exclusive, Lane::Read, Lane::Permit] {
+            let mut tokens =
+                Vec::from_iter(self.leases(key, lane).iter().map(|lease| lease.owner.clone()));
+            // Readers share a token.
+            tokens.dedup();
+
+            self.verify(key, tokens).await;
+        }
+    }
+
+    pub(super) fn verify_in_background(self: &Arc<Self>, key: &LockKey, tokens: Vec<OwnerToken>) {
+        let queues = Arc::clone(self);
+        let key = key.clone();
+
+        self.driver.spawn(async move { queues.verify(&key, tokens).await });
+    }
+
+    /// Ends the leases of those tokens whose records are gone. If the request fails, the next
+    /// renewal finds them.
+    async fn verify(self: &Arc<Self>, key: &LockKey, tokens: Vec<OwnerToken>) {
+        if tokens.is_empty() {
+            return;
+        }
+
+        // Too short to change a record.
+        let expire = Duration::from_millis(1);
+        let check = |token| Extension { key: key.clone(), token, expire };
+        let checks = Vec::from_iter(tokens.into_iter().map(check));
+
+        let deadline = Deadline::at(Instant::now() + self.attempt);
+        let Ok((_, results)) = self.store.extend(&checks, deadline).await else { return };
+
+        for (check, result) in checks.iter().zip(results) {
+            if result == Extended::Gone {
+                self.record_is_gone(key, &check.token);
+            }
+        }
+    }
+}
