@@ -32,6 +32,8 @@ mod options;
 #[cfg(feature = "serde")]
 mod record;
 mod within;
+#[cfg(feature = "serde")]
+mod write;
 
 #[cfg(feature = "serde")]
 pub use self::options::Recorded;
@@ -93,7 +95,7 @@ impl LockManager {
     /// - [`LockError::Lost`] if the lock is lost during the computation (except with
     ///   [`OnLost::Finish`](crate::OnLost::Finish)).
     ///
-    /// A recorded flight computes only after it has read under the lock that there is no record. If
+    /// A recorded flight computes only after a successful read of the record under the lock. If
     /// that read fails until the timeout, the call fails with [`LockError::Backend`]. During an
     /// outage, the write of the value is retried while the lease lasts, for at most `timeout`.
     ///
@@ -103,7 +105,7 @@ impl LockManager {
     ///
     /// # Cancel safety
     /// Cancelling drops the computation and then releases the lock in the background. The next
-    /// waiter computes.
+    /// waiter computes. If the computation has already ended, its value is still recorded.
     pub async fn single_flight<T, E, K, P>(
         &self,
         key: impl Into<LockKey>,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{key_queues::ReleaseSlot, sections::Sections};
 use crate::{
     driver::Driver,
-    protocol::messages::{ReleaseOutcome, ReleaseRequest},
+    protocol::messages::{LONGEST_WAIT_FOR_KEEP, ReleaseOutcome, ReleaseRequest},
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
@@ -70,7 +70,9 @@ impl MinimumHolds {
 }
 
 async fn last_outcome(attempts: &ReleaseSlot, driver: &Driver, give_up: Instant) -> Outcome {
-    let mut outcome = attempts.take().await;
+    // On an overloaded server, the first attempt stays queued until its lease expires.
+    let first = driver.within(Instant::now() + LONGEST_WAIT_FOR_KEEP, attempts.take()).await;
+    let mut outcome = first.ok_or_else(BackendError::overloaded)?;
 
     while outcome.as_ref().is_err_and(|error| error.is_transient() && !has_kept(error)) {
         match driver.within(give_up, attempts.take()).await {
@@ -99,7 +101,7 @@ fn report(key: &LockKey, outcome: &Outcome) {
 
 fn warn(key: &LockKey, error: &str) {
     log::warn!(
-        warning = warning::NOT_RELEASED, %key, error,
+        warning = warning::NOT_KEPT, %key, error,
         "`hold_at_least` is not confirmed, so the job may run again before that time has passed"
     );
 }

@@ -10,6 +10,9 @@ use crate::{
     util::clock::Instant,
 };
 
+/// The longest wait for the retries of `hold_at_least`, since a lease may last for a day.
+pub(crate) const LONGEST_WAIT_FOR_KEEP: Duration = Duration::from_secs(30);
+
 /// A request for a lock.
 #[derive(Clone, Debug)]
 pub(crate) struct AcquireRequest {

@@ -5,22 +5,15 @@ use std::{fmt::Display, time::Duration};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    api::guard::UnfencedGuard,
     engine::manager_core::Core,
     store::values::{StoredValue, ValueName},
-    types::{
-        error::{BackendError, BackendErrorKind, LockError},
-        key::LockKey,
-    },
+    types::{error::LockError, key::LockKey},
     util::{
         clock::Instant,
         fingerprint::{fingerprint, why_changed},
         log,
     },
 };
-
-/// The pause after a failed write. It stays short, since the lease is running out.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How values `T` are recorded.
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +107,11 @@ impl<T> ValueRecord<T> {
         })
     }
 
+    /// How long a record lasts.
+    pub(super) fn lifetime(&self) -> Duration {
+        self.ttl + self.stale
+    }
+
     /// Decides where a value goes, and logs why if that is not the store.
     pub(super) fn place(
         &self,
@@ -166,59 +164,4 @@ impl<T> ValueRecord<T> {
         let decoded = (self.decode)(text.as_bytes())?;
         Ok((self.fingerprint)(&decoded)? == (self.fingerprint)(value)?)
     }
-
-    /// Records a value if the lock is still held. During an outage it retries for `retry_for`,
-    /// since the next holder would repeat the work. A failure is only logged: this caller has its
-    /// value.
-    pub(super) async fn write(
-        &self,
-        manager: &Core,
-        guard: &UnfencedGuard,
-        name: &ValueName,
-        text: &str,
-        retry_for: Duration,
-    ) {
-        let last_retry = Instant::now() + retry_for;
-        let written = loop {
-            let written = self.write_once(manager, guard, name, text).await;
-
-            let retry_at = Instant::now() + RETRY_PAUSE;
-            let has_time = retry_at < last_retry && guard.lease().is_valid(retry_at);
-            if !has_time || !written.as_ref().is_err_and(is_outage) {
-                break written;
-            }
-            manager.driver.sleep_until(retry_at).await;
-        };
-
-        let key = guard.key();
-        match written {
-            Ok(true) => {
-                log::debug!(%key, fence = guard.fence(), size = text.len(), "value recorded");
-            }
-            Ok(false) => log::warn!(%key, "value not recorded: the lock was lost"),
-            Err(error) => log::warn!(%key, %error, "value not recorded"),
-        }
-    }
-
-    async fn write_once(
-        &self,
-        manager: &Core,
-        guard: &UnfencedGuard,
-        name: &ValueName,
-        text: &str,
-    ) -> Result<bool, BackendError> {
-        let values = manager.backend.values.clone()?;
-        let (owner, expire) = guard.owner();
-        let give_up = manager.attempt_end(Instant::now(), expire);
-
-        values.record(name, owner, text, self.ttl + self.stale, give_up).await
-    }
-}
-
-/// Whether a failure is likely to end soon. A server that is full or overloaded may stay so, and
-/// retries would then delay each call of a cache.
-pub(super) fn is_outage(error: &BackendError) -> bool {
-    use BackendErrorKind::{OutOfMemory, Overloaded};
-
-    error.is_transient() && !matches!(error.kind(), OutOfMemory | Overloaded)
 }

@@ -10,6 +10,8 @@ pub const SUSPICIOUS_INPUT: &str = "suspicious_input";
 pub const LOCK_LOST: &str = "lock_lost";
 /// A release has failed.
 pub const NOT_RELEASED: &str = "not_released";
+/// The server has not confirmed `hold_at_least`.
+pub const NOT_KEPT: &str = "not_kept";
 /// A lock without `max_hold` has been held for a long time.
 pub const LONG_HOLD: &str = "long_hold";
 /// The server cannot issue fencing tokens.

@@ -6,10 +6,10 @@ use cache_lock::{LockError, LockKey, LockManager, LockOptions, OnLost};
 use cache_lock::{SingleFlight, single_flight::Recorded};
 use tokio::{sync::Mutex, task::JoinError, time::sleep};
 
-/// Both times outlast a failover of Redis. A lost lock does not interrupt a charge.
+/// `timeout` and `expire` outlast a failover of Redis. A lost lock does not interrupt a charge.
 const LOCK: LockOptions = LockOptions::new()
     .timeout(Duration::from_secs(45))
-    .expire(Duration::from_secs(60))
+    .expire(Duration::from_secs(70))
     .on_lost(OnLost::Finish);
 const ONCE: SingleFlight<Recorded> =
     SingleFlight::new().lock(LOCK).record(Duration::from_secs(24 * 3600));
@@ -26,6 +26,8 @@ enum PayError {
     EmptyId,
     #[error("this ID belongs to another request")]
     ReusedId,
+    #[error("the payment is not visible yet; try again with the same ID")]
+    NotFound,
     #[error("try again with the same ID: {0}")]
     Lock(#[from] LockError),
     #[error("the payment was interrupted: {0}")]
@@ -48,16 +50,18 @@ async fn pay(
     let key = LockKey::new("payment").part(customer).part(request_id);
     let locks = locks.clone();
     let charging = Arc::clone(provider);
-    let charge = async move || charging.charge(order).await;
+    let reference = key.to_string();
+    let charge = async move || charging.charge(&reference, order).await;
 
     // The task goes on if the client disconnects. It records only the payment's number.
     let flight = tokio::spawn(async move { locks.single_flight(key, &ONCE, charge).await });
     let payment = flight.await?.map_err(|error| error.into_inner())?;
 
-    if provider.order_of(payment).await != Some(order) {
-        return Err(PayError::ReusedId);
+    match provider.order_of(payment).await {
+        Some(paid) if paid == order => Ok(payment),
+        Some(_) => Err(PayError::ReusedId),
+        None => Err(PayError::NotFound),
     }
-    Ok(payment)
 }
 
 /// Stands for your payment provider and your table of payments.
@@ -65,7 +69,8 @@ async fn pay(
 struct Provider(Mutex<Vec<Order>>);
 
 impl Provider {
-    async fn charge(&self, order: Order) -> Result<usize, PayError> {
+    /// Send `_reference` as the provider's own idempotency key.
+    async fn charge(&self, _reference: &str, order: Order) -> Result<usize, PayError> {
         let mut payments = self.0.lock().await;
         payments.push(order);
         sleep(Duration::from_millis(100)).await;

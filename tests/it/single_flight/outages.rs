@@ -25,6 +25,7 @@ simulated! {
         read_that_keeps_failing_is_an_error,
         read_that_outlasts_the_lease_starts_over,
         write_is_retried_within_the_timeout_and_the_lease,
+        write_outlives_its_caller,
         full_server_delays_no_caller,
         drain_ends_the_retries_of_a_read;
 }
@@ -131,6 +132,26 @@ async fn write_is_retried_within_the_timeout_and_the_lease() {
         assert_eq!(outcome.ok(), Some(1));
         assert_within(start.elapsed(), limit.saturating_sub(PAUSE)..=limit + 10 * ROUND_TRIP);
     }
+}
+
+async fn write_outlives_its_caller() {
+    let store = MemoryStore::new();
+    let locks = in_memory(&store);
+    let work = Work::that_waits();
+    let computing = tokio::spawn(call(locks.clone(), RECORDED, work.clone()));
+    eventually("it computes", || work.begun() == 1).await;
+
+    store.fail();
+    work.let_go();
+    sleep(ms(500)).await;
+    computing.abort();
+
+    let outage = async {
+        sleep(ms(5000)).await;
+        store.recover();
+    };
+    assert_eq!(tokio::join!(biased; locks.drain(ms(25_000)), outage).0, 0);
+    assert_eq!(call(in_memory(&store), RECORDED, work).await.ok(), Some(1));
 }
 
 async fn full_server_delays_no_caller() {

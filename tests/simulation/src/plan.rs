@@ -35,6 +35,7 @@ impl Plan {
 
         let mut plan = Self { setup, jobs, faults };
         match seed % 40 {
+            35 if !plan.setup.is_quorum() => plan.make_eviction(&mut random),
             37 if !plan.setup.is_quorum() => plan.make_payments(&mut random),
             38 if !plan.setup.is_quorum() => plan.make_crowd(&mut random),
             38 | 39 => plan.make_visit(&mut random),

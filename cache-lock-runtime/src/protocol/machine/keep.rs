@@ -1,12 +1,10 @@
 //! A lock that stays taken after its section, for `hold_at_least` or a ticket. This manager's
 //! callers must wait too.
 
-use std::time::Duration;
-
 use super::Machine;
 use crate::{
     protocol::{
-        messages::{ReleaseRequest, RequestKind},
+        messages::{LONGEST_WAIT_FOR_KEEP, ReleaseRequest, RequestKind},
         phase::{Phase, Registered},
         tenure::Tenure,
     },
@@ -14,14 +12,11 @@ use crate::{
     util::clock::Instant,
 };
 
-/// The longest wait for the retries of `hold_at_least`, since a lease may last for a day.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
-
 impl Machine<'_> {
     /// Has the server keep the lock until `until`, without a holder.
     pub(super) fn keep(&mut self, tenure: Tenure, lease: &Lease, until: Instant) {
         // A retry can succeed only while the lease lasts. A ticket that fails is taken back instead.
-        let last_retry = until.min(lease.deadline()).min(self.env.now + LONGEST_WAIT);
+        let last_retry = until.min(lease.deadline()).min(self.env.now + LONGEST_WAIT_FOR_KEEP);
         let awaited_until = (!lease.has_ticket()).then_some(last_retry);
 
         let expires_by = self.queue.expires_by.max(until);

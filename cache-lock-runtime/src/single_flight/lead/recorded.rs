@@ -17,7 +17,8 @@ use crate::{
     single_flight::{
         error::SingleFlightError,
         options::Failures,
-        record::{Destination, Lookup, Unreadable, ValueRecord, is_outage},
+        record::{Destination, Lookup, Unreadable, ValueRecord},
+        write::{Write, is_outage},
     },
     store::values::ValueName,
     types::{error::LockError, fence::FencingToken},
@@ -58,12 +59,12 @@ where
             ControlFlow::Break(outcome) => return outcome,
         };
 
-        let outcome = match lookup {
+        let (outcome, write) = match lookup {
             // The previous holder has recorded the value.
-            Lookup::Fresh(value) => Ok(leader.land(value, None)),
-            other => self.record_under(record, &guard, other.unreadable(), leader, compute).await,
+            Lookup::Fresh(value) => (Ok(leader.land(value, None)), None),
+            other => self.compute_for(record, &guard, other.unreadable(), leader, compute).await,
         };
-        release(guard).await;
+        finish(guard, write).await;
         outcome
     }
 
@@ -166,36 +167,37 @@ where
         ValueName { key: self.id.key.clone(), version: self.plan.version }
     }
 
-    /// Computes and records the value under the lock.
-    async fn record_under<E>(
+    /// Computes the value under the lock. Also returns its write, if it is to be recorded.
+    async fn compute_for<E>(
         &self,
         record: &ValueRecord<T>,
         guard: &UnfencedGuard,
         unreadable: Option<Unreadable>,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
+    ) -> (Result<T, SingleFlightError<E>>, Option<Write>)
     where
         P: Failures<E>,
     {
-        let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
-        let value = match computed {
-            Ok(value) => value,
-            Err(error) => return self.settle(leader, Err(error)),
+        let value = match hold(guard, pin!(compute(guard.fencing_token()))).await {
+            Ok(Ok(value)) => value,
+            Ok(Err(error)) => return (self.settle(leader, Err(error)), None),
+            Err(lost) => return (Err(lost.into()), None),
         };
 
         match record.place(guard.key(), &value, unreadable) {
             Destination::Store(text) => {
-                let value = leader.land(value, None);
-
                 // The lease is renewed meanwhile, so it is no limit if only this write fails.
                 let retry_for = self.settings.timeout.min(self.settings.expire);
-                record.write(self.manager, guard, &self.record_name(), &text, retry_for).await;
-                Ok(value)
+                (Ok(leader.land(value, None)), Some(self.write(record, text, retry_for)))
             }
-            Destination::Process(time) => Ok(leader.land(value, Some(time))),
-            Destination::Nowhere => Ok(leader.land(value, None)),
+            Destination::Process(time) => (Ok(leader.land(value, Some(time))), None),
+            Destination::Nowhere => (Ok(leader.land(value, None)), None),
         }
+    }
+
+    fn write(&self, record: &ValueRecord<T>, text: String, retry_for: Duration) -> Write {
+        Write { name: self.record_name(), text, lifetime: record.lifetime(), retry_for }
     }
 
     /// Keeps a value in this process's memory, outside of a flight with waiting callers.
@@ -226,9 +228,10 @@ where
             }
         };
 
-        let fresh = self.refresh_under(record, &guard, compute).await;
-        release(guard).await;
-        fresh.unwrap_or(stale)
+        let (value, write) =
+            self.refresh_under(record, &guard, compute).await.unwrap_or((stale, None));
+        finish(guard, write).await;
+        value
     }
 
     /// On a full server, each call for a stale value fails in this way.
@@ -240,17 +243,17 @@ where
         }
     }
 
-    /// Returns the recorded value if it is fresh. Otherwise it computes and records a new one.
+    /// Returns the recorded value if it is fresh. Otherwise it returns a new one, with its write.
     async fn refresh_under<E>(
         &self,
         record: &ValueRecord<T>,
         guard: &UnfencedGuard,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Option<T> {
+    ) -> Option<(T, Option<Write>)> {
         let name = self.record_name();
         let expire = self.settings.expire;
         let unreadable = match record.find(self.manager, &name, expire, self.deadline).await {
-            Ok(Lookup::Fresh(value)) => return Some(value),
+            Ok(Lookup::Fresh(value)) => return Some((value, None)),
             Ok(other) => other.unreadable(),
             Err(error) => {
                 self.warn_of_read(&error);
@@ -268,13 +271,20 @@ where
         match record.place(&name.key, &value, unreadable) {
             // The stale value stays if the write fails, so a retry is not worth a delay.
             Destination::Store(text) => {
-                record.write(self.manager, guard, &name, &text, Duration::ZERO).await;
+                return Some((value, Some(self.write(record, text, Duration::ZERO))));
             }
             Destination::Process(time) => self.keep(&value, time).await,
             Destination::Nowhere => {}
         }
 
-        Some(value)
+        Some((value, None))
+    }
+}
+
+async fn finish(guard: UnfencedGuard, write: Option<Write>) {
+    match write {
+        Some(write) => write.finish(guard).await,
+        None => release(guard).await,
     }
 }
 

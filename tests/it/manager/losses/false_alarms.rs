@@ -1,17 +1,27 @@
 //! Releases, passes and take-backs race for a record, but none of them makes a loss of that.
 
-use cache_lock::LockManager;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::SeqCst},
+};
+
+use cache_lock::{LockManager, ReleaseOutcome};
 use fastrand::Rng;
-use test_support::{Proxy, RedisServer};
+use test_support::{Proxy, RedisServer, Verdict};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
     simulated::{ms, simulated},
     store::PATIENT,
+    timing::warm_up,
 };
 
 simulated! {
-    alone: contention_causes_no_loss, cuts_cause_no_loss, flushed_scripts_cause_no_loss;
+    alone:
+        contention_causes_no_loss,
+        cuts_cause_no_loss,
+        flushed_scripts_cause_no_loss,
+        late_push_causes_no_loss;
 }
 
 async fn contention_causes_no_loss() {
@@ -25,6 +35,34 @@ async fn cuts_cause_no_loss() {
 /// A request that lacks its script is repeated, so later requests overtake it.
 async fn flushed_scripts_cause_no_loss() {
     contend(|server, _| drop(server.cli(&["SCRIPT", "FLUSH"]))).await;
+}
+
+/// A grant arrives after its permit's section, so the manager forgets the token. That request
+/// overtakes the release, which has to be repeated with its script.
+async fn late_push_causes_no_loss() {
+    let server = RedisServer::start();
+    let lacks_script = Arc::new(AtomicBool::new(false));
+    let refuses_next = Arc::clone(&lacks_script);
+    let proxy =
+        Proxy::with_rule(server.port(), move |_, _| match refuses_next.swap(false, SeqCst) {
+            true => Verdict::Refuse("NOSCRIPT No matching script"),
+            false => Verdict::Pass,
+        });
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    warm_up(&locks).await;
+
+    let permit = locks.acquire_permit("pool", 2, &PATIENT).await.expect("it is free");
+    let record = server.cli(&["GET", "pool"]);
+    let token = record.split([' ', '=']).nth(1).expect("it has a share");
+    let channel = server.cli(&["PUBSUB", "CHANNELS"]);
+
+    lacks_script.store(true, SeqCst);
+    server.cli(&["PUBLISH", &channel, &format!("grant {token} pool")]);
+    let outcome = permit.release().await.expect("no failure");
+
+    assert_eq!(outcome, ReleaseOutcome::AlreadyExpired, "the release was not overtaken");
+    sleep(ms(100)).await;
+    assert_eq!(locks.stats().lost, 0);
 }
 
 /// Three processes at different distances make calls of several kinds, while `fault` hits one of

@@ -66,6 +66,21 @@ impl Plan {
         }
     }
 
+    /// Three processes keep trying one key, whose record vanishes long before its first renewal.
+    pub(super) fn make_eviction(&mut self, random: &mut Rng) {
+        self.setup.latencies = (0..3).map(|_| vec![random.u64(..=2)]).collect();
+
+        self.jobs = (0..60)
+            .map(|number| {
+                let request = Request { timeout: 0, hold: 120, ..self.patient_request(number % 3) };
+                Job { at: 20 * number as u64, times: 1, request }
+            })
+            .collect();
+
+        let span = Span::at(random.u64(200..1000));
+        self.faults = vec![Fault::on_first_server(FaultKind::Flush, span, vec![0, 1, 2])];
+    }
+
     fn patient_request(&self, process: usize) -> Request {
         let request = self.jobs[0].request.clone();
         Request { process, timeout: 8000, hold: 20, manner: Manner::Awaits, ..request }
