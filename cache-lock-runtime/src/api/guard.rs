@@ -106,7 +106,7 @@ impl LockGuard {
     /// Extends the lease to end `duration` from now, unless it already ends later.
     ///
     /// Range: 100 ms to 24 h. No renewal is needed for most of a long extension, so a loss on the
-    /// server is noticed only then, or after a reconnect.
+    /// server is noticed only at the next renewal, or after a reconnect.
     ///
     /// # Errors
     /// The same as [`UnfencedGuard::extend`].
@@ -302,7 +302,7 @@ impl UnfencedGuard {
     /// Extends the lease to end `duration` from now, unless it already ends later.
     ///
     /// Range: 100 ms to 24 h. No renewal is needed for most of a long extension, so a loss on the
-    /// server is noticed only then, or after a reconnect.
+    /// server is noticed only at the next renewal, or after a reconnect.
     ///
     /// # Errors
     /// - [`LockError::Lost`] if the lease has already ended.

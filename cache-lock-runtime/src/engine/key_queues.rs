@@ -190,7 +190,8 @@ impl KeyQueues {
 
         // A store in memory reports its losses itself. A quorum's release cannot distinguish a loss
         // from the restart of one server.
-        if in_time && self.local.is_none() && self.waiting == Waiting::Listed {
+        let release_finds_losses = self.local.is_none() && self.waiting == Waiting::Listed;
+        if release_finds_losses && in_time && !lease.is_gone() {
             state.expected.insert(lease);
         } else {
             state.expected.remove(&lease.owner);

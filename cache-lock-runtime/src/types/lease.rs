@@ -72,6 +72,8 @@ pub(crate) struct Lease {
     acquired: RisingInstant,
     deadline: RisingInstant,
     expires_by: RisingInstant,
+    /// The manager has found that its record is gone. Only used under the key's mutex.
+    is_gone: AtomicBool,
     /// Its loss has been counted.
     is_counted: AtomicBool,
     /// The caller has received the lock, so `hold_at_least` applies.
@@ -110,6 +112,7 @@ impl Lease {
             acquired: RisingInstant::new(acquired),
             deadline: RisingInstant::new(deadline),
             expires_by: RisingInstant::new(expires_by),
+            is_gone: AtomicBool::new(false),
             is_counted: AtomicBool::new(false),
             has_begun: AtomicBool::new(false),
             ticket: OnceLock::new(),
@@ -241,6 +244,14 @@ impl Lease {
                 warning = warning::LOCK_LOST, %key, fence, ?held, advice, "lock lost: {reason}"
             );
         }
+    }
+
+    pub(crate) fn mark_gone(&self) {
+        self.is_gone.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_gone(&self) -> bool {
+        self.is_gone.load(Ordering::Relaxed)
     }
 
     /// Returns true only once, since both the manager and the holder may find a loss.

@@ -18,3 +18,7 @@ pub const LONG_HOLD: &str = "long_hold";
 pub const NO_FENCING: &str = "no_fencing";
 /// The server sends no push notifications, so waiters poll.
 pub const POLLING: &str = "polling";
+/// A lock's key has no expiry.
+pub const NO_EXPIRY: &str = "no_expiry";
+/// A sentinel cannot be queried, or the sentinels name different primaries.
+pub const SENTINELS: &str = "sentinels";

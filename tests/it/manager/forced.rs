@@ -18,7 +18,8 @@ simulated! {
         adopter_is_notified,
         waiter_behind_a_revoked_holder_gets_the_lock,
         second_try_behind_a_revoked_holder_gets_the_lock,
-        revoked_permit_is_free_for_its_manager;
+        revoked_permit_is_free_for_its_manager,
+        revoked_permit_counts_once_after_a_hand_over;
     each_store: forcing_manager_gets_the_lock_at_once;
 }
 
@@ -148,4 +149,23 @@ async fn revoked_permit_is_free_for_its_manager(store: TestStore) {
     force(&store).await;
 
     drop(locks.acquire_permit("room", 1, &PATIENT.timeout(ms(100))).await.expect("it is free"));
+}
+
+async fn revoked_permit_counts_once_after_a_hand_over(store: TestStore) {
+    let locks = listening(&store).await;
+    let permit = || locks.acquire_permit("room", 1, &PATIENT);
+    let first = permit().await.expect("it is free");
+    let end_first = async {
+        sleep(ms(10)).await;
+        drop(first);
+    };
+    let (second, ()) = tokio::join!(permit(), end_first);
+    let second = second.expect("it is handed over");
+
+    force(&store).await;
+    second.lost().await;
+    drop(second);
+    sleep(ms(100)).await;
+
+    assert_eq!(locks.stats().lost, 1);
 }

@@ -70,6 +70,7 @@ async fn connect(sentinels: &[Sentinel]) -> LockManager {
 
 /// Each sentinel in turn is the one that disagrees, and the last one of the URL responds late.
 async fn majority_decides_within_an_epoch() {
+    let log = Log::record();
     let servers = [(); 2].map(|()| RedisServer::start());
 
     for (primary, other) in [(&servers[0], &servers[1]), (&servers[1], &servers[0])] {
@@ -85,6 +86,9 @@ async fn majority_decides_within_an_epoch() {
             guard.release().await.expect("no failure");
         }
     }
+
+    let failovers = log.matching(|record| record.message().contains("another server"));
+    assert!(failovers.is_empty(), "{failovers:?}");
 }
 
 async fn tie_is_decided_alike_by_all_processes() {

@@ -20,35 +20,49 @@ impl KeyQueues {
     /// Marks a lease as lost because its record is gone, along with any other leases that its
     /// tenure has by now.
     pub(crate) fn lose_tenure(self: &Arc<Self>, lease: &Lease) {
-        self.lose(lease);
         self.record_is_gone(&lease.key, &lease.owner);
+        self.lose(lease);
     }
 
     /// Ends all leases under a token.
     pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
         let Some(entry) = self.keys.get(key, token.lane()) else { return };
 
-        // Outside the key's mutex, since a loss runs wakers and log subscribers.
-        for lease in self.apply(&entry, |machine| machine.on_record_gone(token)) {
-            self.lose(&lease);
+        let leases = self.apply(&entry, |machine| {
+            let leases = machine.on_record_gone(token);
+
+            // Under the key's mutex, so that a section that is ending expects no record.
+            for lease in &leases {
+                lease.mark_gone();
+            }
+            leases
+        });
+
+        if leases.is_empty() {
+            // A retained lock has no lease that could report its loss.
+            let is_lost = entry.lock().expected.miss(token);
+            if is_lost {
+                self.report_late_loss(key);
+            }
+        } else {
+            entry.lock().expected.remove(token);
         }
 
-        // A retained lock has no lease that could report its loss.
-        if entry.lock().expected.miss(token) {
-            self.report_late_loss(key);
+        // Outside the key's mutex, since a loss runs wakers and log subscribers.
+        for lease in leases {
+            self.lose(&lease);
+
+            // Its holder has just released it.
+            let is_uncounted = lease.mark_counted();
+            if is_uncounted {
+                self.report_late_loss(key);
+            }
         }
 
         self.apply(&entry, |machine| machine.replace_lost_tenure());
     }
 
     fn lose(&self, lease: &Lease) {
-        // This comes first, since the holder may release the lease as soon as it is lost.
-        if lease.state().is_active()
-            && let Some(entry) = self.keys.get(&lease.key, lease.settings.lane)
-        {
-            entry.lock().expected.remove(&lease.owner);
-        }
-
         lease.lose(LostReason::Gone);
         if let State::Lost(reason) = lease.state() {
             self.counts.lost_lease(lease, reason);

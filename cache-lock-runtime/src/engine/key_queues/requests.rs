@@ -17,7 +17,7 @@ use crate::{
     },
     store::{Acquisition, Deadline, Progress, Release},
     types::{error::BackendError, key::LockKey, lease::attempt},
-    util::{clock::Instant, log, mutex::Mutex, slot::Slot},
+    util::{clock::Instant, log, mutex::Mutex, slot::Slot, warning},
 };
 
 /// The most keys for which a record without an expiry is reported.
@@ -57,7 +57,7 @@ impl KeyAcquisition {
 
         if is_new {
             log::warn!(
-                %key,
+                warning = warning::NO_EXPIRY, %key,
                 "the lock's key has no expiry, so it may never become free; if it is a leftover, \
                  remove it with `cache-lock release --force`, and otherwise choose another key"
             );

@@ -106,3 +106,16 @@ fn caller_that_joins_closed_queues_is_refused() {
     assert!(matches!(outcome, Poll::Ready(Err(Refusal::ShutDown))), "{outcome:?}");
     assert_eq!(queues.len(), 0);
 }
+
+/// The holder's thread was delayed between ending its lease and locking the key.
+#[test]
+fn loss_that_is_found_while_the_section_ends_counts_once() {
+    let queues = queues();
+    let held = queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
+
+    let in_time = held.lease.release(Instant::now());
+    queues.record_is_gone(&key(), &held.lease.owner);
+    queues.end(&held, in_time, Instant::now());
+
+    assert_eq!(queues.counts.stats().lost, 1);
+}

@@ -42,7 +42,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         owner::TokenSource,
     },
-    util::{clock::Instant, log, mutex::Mutex, slot::Slot},
+    util::{clock::Instant, log, mutex::Mutex, slot::Slot, warning},
 };
 
 /// The time between two polls of a sentinel. Its notification may be lost, or its machine gone.
@@ -143,6 +143,12 @@ impl Sentinels {
         current()
     }
 
+    /// Whether a new manager has yet to choose its first primary.
+    fn awaits_majority(&self) -> bool {
+        let has_time = self.majority_deadline.get().is_none_or(|until| Instant::now() < *until);
+        has_time && !is_settled(&self.reports.borrow())
+    }
+
     fn warn_of_minority(&self) {
         let has_warned = self.warned_of_minority.swap(true, Ordering::Relaxed);
         if !has_warned {
@@ -193,7 +199,7 @@ impl Sentinels {
             let sentinel = &*self.sentinels[number].name();
             if has_primary && outage.is_due(tolerated) {
                 log::warn!(
-                    sentinel, %error,
+                    warning = warning::SENTINELS, sentinel, %error,
                     "a sentinel cannot be queried; without any sentinel, a failover goes unnoticed"
                 );
             } else {
@@ -283,7 +289,7 @@ impl Sentinels {
 
     fn note(&self, number: usize, reply: Result<NamedPrimary, BackendError>) {
         let primary = || outcome(&self.reports.borrow())?.ok();
-        let before = primary();
+        let before = primary().filter(|_| !self.awaits_majority());
 
         self.reports.send_modify(|all| {
             // After an outage the other sentinels may be back as well, so they are waited for.
@@ -322,6 +328,7 @@ impl Sentinels {
         let is_due = self.disagreement.lock().is_due(TOLERATED);
         if is_due {
             log::warn!(
+                warning = warning::SENTINELS,
                 server = &*self.name(),
                 ignored = &*other,
                 "the sentinels name different primaries, so processes that reach different sentinels \
@@ -381,7 +388,12 @@ impl Failover for Arc<Sentinels> {
     }
 
     fn why_unknown(&self) -> Option<BackendError> {
-        outcome(&self.reports.borrow()).is_none().then(silent)
+        if outcome(&self.reports.borrow()).is_none() {
+            return Some(silent());
+        }
+
+        let message = "no majority of the sentinels has named the same primary yet";
+        self.awaits_majority().then(|| BackendError::new(BackendErrorKind::Timeout, message))
     }
 }
 
@@ -399,8 +411,8 @@ fn of_sentinel(error: RedisError, service: &str) -> BackendError {
     }
 
     if matches!(error.code(), Some("NOAUTH" | "WRONGPASS")) {
-        let message = "authentication with the sentinels failed; add `&sentinelPassword=..` to the \
-                       URL, and `&sentinelUsername=..` if they require a user";
+        let message = "authentication with the sentinels failed; set `&sentinelPassword=..` in the \
+                       URL to their password, and `&sentinelUsername=..` if they require a user";
         return BackendError::new(BackendErrorKind::Denied, message).with_source(error);
     }
 

@@ -82,7 +82,11 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             };
 
             Some(AcquireResponse::Busy {
-                remaining: u64::try_from(*remaining).ok().map(Duration::from_millis),
+                remaining: match *remaining {
+                    // On Kvrocks, a record can expire during a script.
+                    -2 => Some(Duration::ZERO),
+                    millis => u64::try_from(millis).ok().map(Duration::from_millis),
+                },
                 holder,
                 label: label::of_token(&record).map(Into::into),
                 listed: *listed == 1,
