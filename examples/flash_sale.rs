@@ -1,6 +1,9 @@
 //! A flash sale: 25 buyers each order three times, and MongoDB has a stock of 30. Any number of
 //! copies may run at once. Remove the attribute and it oversells.
 //!
+//! It loses a unit if it is killed between its two writes. `group_sale.rs` uses a fenced
+//! transaction, and loses none.
+//!
 //! `scripts/with-services.sh cargo run --example flash_sale --features mongodb`
 
 use std::env;

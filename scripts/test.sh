@@ -91,9 +91,14 @@ build() {
     step "Build" cargo build "${packages[@]}" --all-features --bins --tests --example quickstart
 }
 
+quickstart() {
+    local expected=$'Ann has room 42\nBob is refused: Ann was first'
+    diff <(echo "$expected") <(embedded examples/quickstart)
+}
+
 product() {
     step "Unit and integration tests" tests --tests --no-fail-fast -- "${skips[@]}"
-    step "Quickstart" embedded examples/quickstart
+    step "Quickstart" quickstart
     has_mongodb || step "Seckill without MongoDB" cargo test --package seckill --no-default-features
 }
 
@@ -222,6 +227,8 @@ other_servers() {
 soak_on_mongodb() {
     step_with openssl "The latest dependencies" scripts/test-fresh.sh
     step_with prometheus "Booking at unusual hours" scripts/test-hours.sh
+    EACH_LATE_WRITE=1 step "Each late write" \
+        cargo test --package={hostel,booking,shop,guide,database-tests} --tests -- --include-ignored --nocapture late_writes
     step "The shop under each fault" cargo test --package shop pauses -- --ignored --nocapture
 }
 

@@ -62,6 +62,9 @@ impl LockGuard {
 ///   has sold the last unit. The first filter that has an operator but no `_id` logs a warning.
 /// - **Without conditions, a unique field that never changes** can replace `_id`. A filter that
 ///   matches several documents skips the one that a newer holder has written, and updates another.
+/// - **After a write with an unknown outcome, end the section.** That write may still arrive, and
+///   the fence accepts it, since it has the holder's own token. To continue instead, send all writes
+///   through one [`session`](Self::session) with retryable writes.
 /// - **Protect each document with one lock.** Tokens of different keys are not ordered, so the
 ///   fence would reject the wrong holder.
 /// - **Fence every write.** Replacing the document by other means removes the fence field.

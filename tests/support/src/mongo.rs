@@ -1,9 +1,16 @@
+//! Private MongoDB servers.
+
+mod faults;
+mod wire;
+mod write_proxy;
+
 use std::env;
 use std::fs;
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::OnceLock;
 
+pub use self::faults::{Trial, fail_each_write};
 use crate::process::Process;
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;

@@ -22,19 +22,25 @@ struct App {
 /// Only one reservation of a room runs at a time, across all processes.
 #[cache_lock(
     prefix = "room", key = "{room}", timeout = "500ms", expire = "10s",
-    on_drop = "finish", with = app.locks
+    on_drop = "finish", max_hold = "15s", with = app.locks
 )]
 async fn reserve(
     State(app): State<App>,
     Path((room, student)): Path<(u64, String)>,
 ) -> Result<String, Refusal> {
     // As with a database, the check and the write are separate steps.
-    if app.rooms.lock().await.contains_key(&room) {
-        return Err(Refusal::Taken);
+    let occupant = app.rooms.lock().await.get(&room).cloned();
+
+    match occupant {
+        // A client repeats its request if the response was lost.
+        Some(occupant) if occupant == student => {}
+        Some(_) => return Err(Refusal::Taken),
+        None => {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            app.rooms.lock().await.insert(room, student.clone());
+        }
     }
 
-    tokio::time::sleep(Duration::from_millis(20)).await;
-    app.rooms.lock().await.insert(room, student.clone());
     Ok(format!("{student} has room {room}\n"))
 }
 
@@ -142,6 +148,7 @@ mod tests {
 
         assert_eq!(ann.status(), StatusCode::OK);
         assert_eq!(bob.status(), StatusCode::CONFLICT);
+        assert_eq!(post(&router, "/rooms/42/ann").await.status(), StatusCode::OK, "a repeat");
     }
 
     #[tokio::test]

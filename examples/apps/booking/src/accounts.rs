@@ -104,7 +104,10 @@ pub async fn login(
     if password.is_too_long() {
         return Err(ApiError::WrongCredentials);
     }
-    let user = state.repository.user_by_email(&email).await?;
+
+    let is_refused = state.samples.get().is_some_and(|samples| samples.refuses(&email, &password));
+    let user = state.repository.user_by_email(&email).await?.filter(|_| !is_refused);
+
     let mark = |user: &User| state.networks.mark(user.id, address);
     let known = user.as_ref().is_some_and(|user| user.networks.contains(&mark(user)));
     let hash = user.as_ref().map(|user| user.password_hash.clone());

@@ -1,7 +1,7 @@
 //! Assembles the service from its state, its routes and its middleware.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -18,6 +18,7 @@ use crate::domain::Window;
 use crate::events::Days;
 use crate::limits::{Limits, Rates};
 use crate::repository::Repository;
+use crate::samples::Samples;
 use crate::{api, middleware, openapi, page};
 
 /// The settings of a service.
@@ -99,6 +100,8 @@ pub struct Shared {
     pub ended: CancellationToken,
     /// The settings.
     pub settings: Settings,
+    /// Set only in production.
+    pub(crate) samples: OnceLock<Samples>,
 }
 
 impl std::ops::Deref for AppState {
@@ -153,6 +156,7 @@ impl AppState {
             locks,
             ended,
             settings,
+            samples: OnceLock::new(),
         })))
     }
 }

@@ -135,6 +135,7 @@ impl Bookings {
     /// Cancels a user's booking.
     ///
     /// It needs no lock: the booking is in a single document, so a conditional write is enough.
+    /// The condition names the booking's fencing token, since the write may arrive late.
     ///
     /// # Errors
     /// [`ApiError::Forbidden`] if another user has it, [`ApiError::NotFound`] if it is free or
@@ -146,24 +147,22 @@ impl Bookings {
     pub async fn cancel(&self, id: SlotId, user: UserId) -> Result<Slot, ApiError> {
         let found = self.repository.slot(id).await?;
         let mut slot = found.ok_or(ApiError::NotFound("There is no such slot."))?;
-        match &slot.booking {
-            None => return Err(ApiError::NotFound("Nobody has this slot.")),
-            Some(booking) if booking.user != user => {
-                return Err(ApiError::Forbidden("Somebody else has this slot."));
-            }
-            Some(_) if slot.starts <= self.clock.now() => {
-                return Err(ApiError::Conflict(Conflict::Past));
-            }
-            Some(_) => {}
+        let booking = slot.booking.take().ok_or(ApiError::NotFound("Nobody has this slot."))?;
+        if booking.user != user {
+            return Err(ApiError::Forbidden("Somebody else has this slot."));
         }
+        if slot.starts <= self.clock.now() {
+            return Err(ApiError::Conflict(Conflict::Past));
+        }
+
         // If the booking is gone by now, a concurrent request of the same user has cancelled it.
         self.repository
-            .release_slot(id, user)
+            .cancel_booking(id, &booking)
             .await
             .map_err(|error| outcome_open(Write::Cancellation, &error))?;
+
         metrics::booking(Outcome::Cancelled);
         self.days.changed(slot.day);
-        slot.booking = None;
         Ok(slot)
     }
 
@@ -238,8 +237,8 @@ async fn store_booking(
 /// requests could both count the bookings and find room for one more.
 ///
 /// The slot's lock is always acquired inside the user's, never the other way round, so bookings
-/// cannot deadlock. The user's lock is not fenced: if it is lost, a user may exceed the limit by a
-/// slot. The slot itself is fenced.
+/// cannot deadlock. The user's lock is not fenced: if it is lost, or if writes arrive late, a user
+/// may exceed the limit. The slot itself is fenced.
 #[cache_lock(
     prefix = "booking:user",
     key = "{user}",
@@ -279,8 +278,8 @@ async fn book_slot(
     bookings.book_under_fence(lock, slot, user).await
 }
 
-/// Uses the same lock as a booking. Otherwise a slot could be deleted while its user pays for it,
-/// between the reads and the write of [`book_slot`].
+/// Uses the same lock as a booking. Otherwise a slot could be deleted between the reads and the
+/// write of [`book_slot`].
 #[cache_lock(
     prefix = "booking:slot",
     key = "{slot}",

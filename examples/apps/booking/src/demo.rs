@@ -5,11 +5,10 @@ use std::net::Ipv4Addr;
 use time::{Duration, OffsetDateTime, Time};
 
 use crate::auth::Passwords;
-use crate::domain::{Day, Email, NewSlot, Password, Role, Title, User, UserId};
+use crate::domain::{Day, Email, NewSlot, Password, Title, User, UserId};
 use crate::repository::Repository;
 use crate::run::Error;
-
-const PASSWORD: &str = "correct horse battery";
+use crate::samples::{ACCOUNTS, PASSWORD};
 
 /// Tells the user which accounts `--dev` has created.
 pub const NOTE: &str = "\
@@ -27,9 +26,8 @@ const TITLES: [&str; 6] = ["Yoga", "Physiotherapy", "Massage", "Piano", "Tandem 
 pub async fn seed(repository: &dyn Repository, now: OffsetDateTime) -> Result<(), Error> {
     let passwords = Passwords::new(1).await?;
     let mut new = false;
-    for (name, role) in [("organiser", Role::Organiser), ("ann", Role::Guest), ("bob", Role::Guest)]
-    {
-        let Ok(email) = Email::parse(&format!("{name}@example.org")) else { continue };
+    for (address, role) in ACCOUNTS {
+        let Ok(email) = Email::parse(address) else { continue };
         if repository.user_by_email(&email).await?.is_some() {
             continue;
         }

@@ -26,6 +26,7 @@ pub mod page;
 pub mod replica;
 pub mod repository;
 pub mod run;
+mod samples;
 pub mod series;
 pub mod server;
 pub mod storm;

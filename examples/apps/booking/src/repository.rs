@@ -119,6 +119,16 @@ pub trait Repository: Send + Sync + fmt::Debug {
     /// Deletes the slot, if it is free. Returns whether it was. A fenced write.
     async fn delete_slot(&self, lock: &LockGuard, id: SlotId) -> Result<bool>;
 
-    /// Cancels the booking of `user`. Returns `false` if that user has not booked the slot.
+    /// Cancels any booking of `user`. Returns `false` if that user has not booked the slot.
+    ///
+    /// If this write arrives late, it cancels a newer booking. Prefer
+    /// [`cancel_booking`](Self::cancel_booking).
     async fn release_slot(&self, id: SlotId, user: UserId) -> Result<bool>;
+
+    /// Cancels exactly this booking. Returns `false` if the slot no longer has it.
+    ///
+    /// The default is only safe for a repository whose writes cannot arrive late.
+    async fn cancel_booking(&self, id: SlotId, booking: &Booking) -> Result<bool> {
+        self.release_slot(id, booking.user).await
+    }
 }

@@ -19,6 +19,7 @@ use crate::clock::Clock;
 use crate::domain::{Email, FieldError, Password, Role, User, UserId};
 use crate::limits::{Rate, Rates};
 use crate::repository::{LocalRepository, MongoRepository, Repository, RepositoryError};
+use crate::samples::Samples;
 use crate::{demo, metrics, server};
 
 const SECRET: &str = "BOOKING_JWT_SECRET";
@@ -75,6 +76,11 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
         demo::seed(&*repository, settings.clock.now()).await?;
     }
     let state = AppState::new(repository, locks, metrics, &secret, settings).await?;
+    if !options.dev {
+        let samples = Samples::find::<Error>(&*state.repository, &state.passwords).await?;
+        state.samples.get_or_init(|| samples);
+    }
+
     let listener = TcpListener::bind(&options.listen).await.map_err(|error| {
         let text = format!(
             "cannot listen on {:?}: {error}; give an address or a name of this machine and a port, \

@@ -2,6 +2,7 @@
 
 mod combined;
 mod fenced;
+mod late_writes;
 
 use cache_lock::LockManager;
 use mongodb::bson::{Bson, Document, doc};

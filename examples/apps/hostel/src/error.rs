@@ -6,7 +6,8 @@ use crate::provider::ProviderError;
 use crate::store::StoreError;
 
 /// Why a reservation, a move or a cancellation failed. Unless [`leaves_open`](Self::leaves_open) is
-/// true, no bed has changed hands and any payment is refunded.
+/// true, this call has changed no bed, and its payment is refunded, at the latest by the next
+/// recovery. An error says nothing about an earlier call with the same key.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HostelError {
@@ -43,6 +44,9 @@ pub enum HostelError {
     /// The database failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The payment of an earlier call could not be settled, so that call's outcome is still unknown.
+    #[error("an earlier payment is still open: {0}")]
+    Unsettled(Box<Self>),
 }
 
 impl HostelError {
@@ -52,7 +56,8 @@ impl HostelError {
     pub fn leaves_open(&self) -> bool {
         match self {
             Self::Lock(error) => error.is_lost(),
-            Self::Store(_) => true,
+            Self::Provider(ProviderError::TimedOut | ProviderError::Books(_)) => true,
+            Self::Store(_) | Self::Unsettled(_) => true,
             _ => false,
         }
     }
@@ -77,6 +82,7 @@ impl HostelError {
             Self::Lock(error) => error.to_string(),
             Self::Store(StoreError::Fence(_)) => "refused by the fence".to_owned(),
             Self::Store(error) => error.to_string(),
+            Self::Unsettled(error) => format!("not settled: {}", error.label()),
         }
     }
 }

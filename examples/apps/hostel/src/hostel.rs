@@ -119,8 +119,13 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     pub(crate) async fn begin(&self, hold: &Hold<'_>) -> Result<Option<Student>> {
         let found = self.store.claim_student(hold.lock, hold.student).await?;
         self.reached(hold, Step::Claimed).await;
-        self.settle_open(hold).await?;
-        Ok(found)
+
+        match self.settle_open(hold).await {
+            Ok(_) => Ok(found),
+            Err(error) if error.leaves_open() => Err(error),
+            // This call may be a retry, and the student may already have the bed.
+            Err(error) => Err(HostelError::Unsettled(Box::new(error))),
+        }
     }
 
     /// Returns the result of an earlier call with the same key, if there was one. After
@@ -178,8 +183,15 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         self.reached(hold, Step::Requested).await;
 
         let taken = self.pay_and_take(hold, &payment).await;
-        // Success, failure and recovery after a crash all end with this same step. A payment that
-        // cannot be settled now stays open.
+
+        // A failed write may still arrive, and the fence accepts it, since it has this holder's
+        // token. So this holder must undo nothing: the next one raises the fence, and then settles.
+        if let Err(error @ HostelError::Store(_)) = taken {
+            return Err(error);
+        }
+
+        // Success, other failures and a recovery all end with this same step. A payment that cannot
+        // be settled now stays open.
         let settled = self.settle_open(hold).await.is_ok();
         taken.map(|()| Receipt { room, price, settled })
     }

@@ -2,7 +2,7 @@
 //!
 //! Start with [`hostel`]. Its reservations, moves and cancellations change several documents and
 //! the books of a payment provider, with fenced writes under the locks of the student and the room.
-//! [`settle`] completes or undoes the calls that a crash interrupted. The other modules simulate
+//! [`settle`] completes or undoes the calls that were interrupted. The other modules simulate
 //! students ([`visits`]), check the outcome ([`audit`]) and report it ([`report`]).
 //!
 //! ```
@@ -24,7 +24,7 @@
 //!     provider: LocalProvider::default(),
 //!     steps: None,
 //! };
-//! hostel.recover().await?; // at each start
+//! hostel.recover().await?; // at each start, and then every few seconds
 //!
 //! assert_eq!(hostel.reserve("ann", 1, "payment-1").await?.price, 900);
 //! assert!(hostel.reserve("bob", 1, "payment-2").await.is_err()); // full, and nothing is paid
@@ -41,6 +41,7 @@ mod fleet;
 pub mod hostel;
 pub mod model;
 pub mod provider;
+mod recoveries;
 pub mod report;
 pub mod run;
 pub mod settle;

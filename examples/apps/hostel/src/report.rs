@@ -30,7 +30,7 @@ pub struct Report {
     pub begun_again: u64,
     /// Payments that were settled before the visits started.
     pub recovered_before: Settled,
-    /// Payments that processes settled when they started.
+    /// Payments that were settled during the visits: every few seconds, and when a process started.
     pub recovered_meanwhile: Settled,
     /// Payments that were settled after the last response.
     pub recovered_after: Settled,
@@ -88,7 +88,7 @@ impl Report {
         }
         for (when, settled) in [
             ("before the visits", self.recovered_before),
-            ("at worker startup", self.recovered_meanwhile),
+            ("during the visits", self.recovered_meanwhile),
             ("after the visits", self.recovered_after),
         ] {
             let Settled { captured, refunded } = settled;

@@ -19,14 +19,12 @@ use crate::fleet::{self, Fleet};
 use crate::hostel::Hostel;
 use crate::model::Room;
 use crate::provider::{FaultyProvider, LocalProvider, MongoProvider, Provider};
+use crate::recoveries::{recover_all, recover_during};
 use crate::report::Report;
-use crate::settle::{Recovery, Settled};
+use crate::settle::Recovery;
 use crate::store::{LocalStore, MongoStore, Store};
 use crate::visits::{self, Knowledge, Plan, Population, Response};
 use crate::worker::Job;
-
-/// The maximum number of recovery passes over students that could not be settled.
-const PASSES: u32 = 20;
 
 /// Runs that are about to start.
 #[derive(Debug)]
@@ -201,8 +199,12 @@ impl Runs {
             hostel.store.enrol(&population.enrolled).await?;
         }
 
-        let Raced { responses, fleet, expelled, wall } =
-            self.race(number, &hostel, plan, &population).await?;
+        let race = self.race(number, &hostel, plan, &population);
+        let (raced, mut meanwhile) = recover_during(&hostel, race).await;
+        let Raced { responses, fleet, expelled, wall } = raced?;
+        meanwhile += fleet.recovered;
+
+        // The audit needs the last calls to be settled too.
         let after = recover_all(&hostel).await?;
         let snapshot = Snapshot::read(&hostel.store, &hostel.provider).await?;
         let mut audit = snapshot.audit();
@@ -219,7 +221,7 @@ impl Runs {
             killed: fleet.killed,
             begun_again: fleet.begun_again,
             recovered_before: before.settled,
-            recovered_meanwhile: fleet.recovered,
+            recovered_meanwhile: meanwhile,
             recovered_after: after.settled,
             audit,
             ..Report::default()
@@ -310,21 +312,6 @@ struct Raced {
     fleet: Fleet,
     expelled: u64,
     wall: Duration,
-}
-
-/// Repeats the recovery until all students are settled, at most `PASSES` times. Provider timeouts
-/// can make a pass fail.
-async fn recover_all<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Result<Recovery, Error> {
-    let mut settled = Settled::default();
-    let mut pass = 1;
-    loop {
-        let recovery = hostel.recover().await?;
-        settled += recovery.settled;
-        if recovery.left.is_empty() || pass == PASSES {
-            return Ok(Recovery { settled, left: recovery.left });
-        }
-        pass += 1;
-    }
 }
 
 /// Describes the responses that contradict the final state. Only students with a single visit are

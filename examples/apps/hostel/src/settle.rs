@@ -44,8 +44,8 @@ impl std::ops::AddAssign for Settled {
 }
 
 impl<S: Store, P: Provider> Hostel<S, P> {
-    /// Settles what a crash left: every payment that is open now ends captured with a bed, or
-    /// refunded without one.
+    /// Settles what crashed, dropped and failed calls have left: every payment that is open now ends
+    /// captured with a bed, or refunded without one. Call it at startup, and then every few seconds.
     ///
     /// Calls and other recoveries may run meanwhile: each student is settled under its lock. If a
     /// call, or a process that has died, holds the lock, the recovery waits for it, ten seconds at

@@ -22,7 +22,7 @@ pub struct Series {
     /// When each slot starts, on the clocks of `zone`.
     #[schema(example = "09:00")]
     pub from: String,
-    /// When each slot ends, later on the same day.
+    /// When each slot ends, later on the same day. `00:00` is the end of that day.
     #[schema(example = "10:00")]
     pub to: String,
     /// The time zone, by its IANA name. A slot keeps its local time when daylight saving time
@@ -91,7 +91,7 @@ impl Series {
         let wrong = || FieldError::new("repeat", "must be `daily`, `weekdays` or `weekly`");
         let repeat = errors.take(repeat.ok_or_else(wrong));
         if let (Some(from), Some(to)) = (from, to)
-            && to <= from
+            && !length(from, to).is_positive()
         {
             errors.push(FieldError::new("to", "must be later than the start, on the same day"));
         }
@@ -104,7 +104,7 @@ impl Series {
         if !errors.is_empty() {
             return Err(errors);
         }
-        let length = Duration::seconds(from.duration_until(to).as_secs());
+        let length = length(from, to);
 
         let days = first.series(1.day()).take_while(|day| *day <= last);
         let wrong = |field, message: &str| Err(vec![FieldError::new(field, message)]);
@@ -127,6 +127,12 @@ impl Series {
         }
         Ok(slots)
     }
+}
+
+fn length(from: Time, to: Time) -> Duration {
+    let difference = Duration::seconds(from.duration_until(to).as_secs());
+
+    if to == Time::midnight() { difference + Duration::DAY } else { difference }
 }
 
 fn date(field: &'static str, text: &str) -> Result<Date, FieldError> {
@@ -212,6 +218,16 @@ mod tests {
             assert_eq!(slots.len(), 1, "without a last day there is one");
             assert_eq!((slots[0].starts, slots[0].ends), (at, at + time::Duration::minutes(30)));
         }
+    }
+
+    #[test]
+    fn a_slot_may_end_at_midnight() {
+        let late = Series { from: "23:00".to_owned(), to: "00:00".to_owned(), ..series() };
+
+        let slots = late.slots(Window::ALWAYS).expect("it is right");
+
+        assert_eq!(slots[0].starts, datetime!(2027-03-26 22:00 UTC));
+        assert_eq!(slots[0].ends, datetime!(2027-03-26 23:00 UTC));
     }
 
     #[test]

@@ -250,11 +250,11 @@ fn flash_message(flash: Flash, slots: &[Slot]) -> Markup {
     let slot = flash.slot().and_then(|id| slots.iter().find(|slot| slot.id == id));
     match (flash, slot) {
         (Flash::Booked(_), Some(slot)) => {
-            let text = format!("You have booked {}.", slot_item::label(slot));
+            let text = format!("You have booked {} UTC.", slot_item::label(slot));
             notice(&text, Some(link(slot, "Show it in the list")))
         }
         (Flash::Cancelled(_), Some(slot)) => {
-            let text = format!("You have cancelled {}.", slot_item::label(slot));
+            let text = format!("You have cancelled {} UTC.", slot_item::label(slot));
             notice(&text, Some(link(slot, "Show it in the list")))
         }
         // The slot is not on this day, or the message belongs on the login page.

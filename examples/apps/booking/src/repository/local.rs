@@ -178,6 +178,15 @@ impl Repository for LocalRepository {
     async fn release_slot(&self, id: SlotId, user: UserId) -> Result<bool> {
         let mut all = self.collections();
         let booked = all.slots.get_mut(&id).filter(|fenced| fenced.slot.is_booked_by(user));
-        Ok(booked.map(|fenced| fenced.slot.booking = None).is_some())
+        Ok(booked.and_then(|fenced| fenced.slot.booking.take()).is_some())
+    }
+
+    async fn cancel_booking(&self, id: SlotId, booking: &Booking) -> Result<bool> {
+        let mut all = self.collections();
+        let Some(fenced) = all.slots.get_mut(&id) else { return Ok(false) };
+
+        let is_same =
+            |found: &mut Booking| found.user == booking.user && found.token == booking.token;
+        Ok(fenced.slot.booking.take_if(is_same).is_some())
     }
 }

@@ -265,6 +265,18 @@ impl Repository for MongoRepository {
         let release = doc! { "$set": { "booking": Bson::Null } };
         Ok(within(self.slots.update_one(his, release)).await?.matched_count == 1)
     }
+
+    async fn cancel_booking(&self, id: SlotId, booking: &Booking) -> Result<bool> {
+        // The token keeps a late write from cancelling a newer booking of the same user.
+        let booked = doc! {
+            "_id": id.to_string(),
+            "booking.user": booking.user.to_string(),
+            "booking.token": booking.token,
+        };
+        let cancel = doc! { "$set": { "booking": Bson::Null } };
+
+        Ok(within(self.slots.update_one(booked, cancel)).await?.matched_count == 1)
+    }
 }
 
 /// Converts to MongoDB's millisecond precision. All times stored here are whole seconds, except

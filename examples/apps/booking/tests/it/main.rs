@@ -8,6 +8,7 @@ mod crowds;
 mod disconnects;
 mod dumps;
 mod floods;
+mod late_writes;
 mod memory;
 mod operations;
 mod organisers;
@@ -17,5 +18,6 @@ mod repeats;
 mod repository;
 #[path = "../../../support/dumps/restore.rs"]
 mod restore;
+mod samples;
 mod service;
 mod storm;

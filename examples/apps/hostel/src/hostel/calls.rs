@@ -14,7 +14,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     /// key, without a second charge.
     ///
     /// # Errors
-    /// See [`HostelError`]. Any payment is then refunded.
+    /// See [`HostelError`]. If it [leaves the outcome open](HostelError::leaves_open), retry with
+    /// the same key.
     ///
     /// # Cancel safety
     /// A dropped call may have taken effect, in part or in full. The next holder of the student's
@@ -40,7 +41,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     /// `payment` is as for [`reserve`](Self::reserve).
     ///
     /// # Errors
-    /// See [`HostelError`]. The student then keeps the current bed.
+    /// See [`HostelError`]. Unless it [leaves the outcome open](HostelError::leaves_open), the
+    /// student keeps the current bed.
     ///
     /// # Cancel safety
     /// As for [`reserve`](Self::reserve).

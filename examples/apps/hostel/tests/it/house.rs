@@ -38,7 +38,7 @@ where
     }
 }
 
-async fn furnished<S: Store, P: Provider>(store: S, provider: P) -> Hostel<S, P> {
+pub(crate) async fn furnished<S: Store, P: Provider>(store: S, provider: P) -> Hostel<S, P> {
     let rooms = [Room::new(1, 1, 900), Room::new(2, 2, 1000)];
     store.add_rooms(&rooms).await.expect("it is there");
     let students = ["ann", "bob", "cy"].map(|id| Student::new(id.to_owned()));

@@ -7,7 +7,9 @@ mod dumps;
 mod failures;
 mod fences;
 mod house;
+mod late_writes;
 mod races;
 #[path = "../../../support/dumps/restore.rs"]
 mod restore;
 mod servers;
+mod unsettled;

@@ -46,18 +46,22 @@ pub(crate) fn buy(
     async move { status(send(&address, item, &first_order_of(buyer)).await).await }
 }
 
-/// Retries after 500 and 503, as the README advises.
 pub(crate) async fn buy_until_confirmed(address: &str, item: u32, buyer: usize) {
-    let confirmed = async {
+    assert_ne!(final_status(address, item, buyer).await, 409, "buyer {buyer} is refused");
+}
+
+/// Retries after 500 and 503, as the README advises.
+pub(crate) async fn final_status(address: &str, item: u32, buyer: usize) -> u16 {
+    let decided = async {
         loop {
             match buy(address, item, buyer).await {
-                Some(200 | 201) => return,
+                Some(status @ (200 | 201 | 409)) => return status,
                 Some(500 | 503) => sleep(Duration::from_millis(20)).await,
                 other => panic!("buyer {buyer} got {other:?}"),
             }
         }
     };
-    timeout(HANG, confirmed).await.expect("the sale resumes");
+    timeout(HANG, decided).await.expect("the sale resumes")
 }
 
 /// Returns the status and the body.

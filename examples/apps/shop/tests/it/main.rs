@@ -2,6 +2,7 @@
 
 mod client;
 mod faults;
+mod late_writes;
 mod load;
 mod operator;
 mod pauses;

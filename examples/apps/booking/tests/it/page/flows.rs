@@ -79,7 +79,7 @@ async fn a_slot_is_booked_and_cancelled_and_others_see_it() {
     let response = ann.post(&action(&slot, "book"), &[]).await;
     assert_eq!(location(&response), day);
     let page = ann.follow(&response).await;
-    assert!(page.contains("You have booked Yoga"), "{page}");
+    assert!(page.contains("You have booked Yoga, 00:00 UTC."), "{page}");
     assert!(item(&page, &slot).contains("data-state=\"Yours\""), "{page}");
     let seen = item(&html(&stranger.get(&day).await), &slot);
     assert!(seen.contains("data-state=\"Taken\"") && !seen.contains("<button"), "{seen}");

@@ -1,0 +1,148 @@
+//! Fails each MongoDB write of an operation in turn.
+//!
+//! A test describes one trial: a setup, the operation under test, and the calls that follow it. A
+//! first run without a fault counts the operation's writes. Each further run resets the connection
+//! of one write, and of the driver's retry. That write is then dropped, applied at once, or applied
+//! after some of the later requests.
+//!
+//! By default a late write is tried at a sample of the positions. `EACH_LATE_WRITE=1` tries all.
+
+use std::{
+    env,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
+use tokio::{sync::Semaphore, task::JoinSet};
+
+use super::{
+    MongoServer,
+    write_proxy::{Arrival, Fault, Seen, WriteProxy},
+};
+
+/// The examples create their own item 1.
+static NEXT_NUMBER: AtomicU32 = AtomicU32::new(2);
+
+/// One run of a test, with at most one failed write.
+#[derive(Clone, Debug)]
+pub struct Trial {
+    number: u32,
+    proxy: Arc<WriteProxy>,
+}
+
+impl Trial {
+    /// A number above 1 that no other trial has, for the IDs of its documents.
+    #[must_use]
+    pub fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// The connection string that all clients of the trial must use.
+    #[must_use]
+    pub fn uri(&self) -> String {
+        format!("mongodb://127.0.0.1:{}/?directConnection=true", self.proxy.port())
+    }
+
+    /// Runs the operation whose writes fail.
+    pub async fn disturb<T>(&self, operation: impl Future<Output = T>) -> T {
+        self.proxy.set_armed(true);
+        let outcome = operation.await;
+        self.proxy.set_armed(false);
+
+        outcome
+    }
+
+    /// Applies a late write that is still held back. Call it before the final recovery and audit.
+    ///
+    /// # Panics
+    /// When the server cannot be reached.
+    pub async fn deliver(&self) {
+        let proxy = Arc::clone(&self.proxy);
+        tokio::task::spawn_blocking(move || proxy.finish()).await.expect("the server replies");
+    }
+}
+
+/// Runs `test` once for each way to fail a write, with `at_once` trials at a time.
+///
+/// # Panics
+/// When a trial panics. The message lists the faults of all such trials.
+pub async fn fail_each_write<T, F>(mongo: &MongoServer, at_once: usize, test: T)
+where
+    T: Fn(Trial) -> F,
+    F: Future<Output = ()> + Send + 'static,
+{
+    let turns = Arc::new(Semaphore::new(at_once));
+    let mut trials = Trials { port: mongo.port(), turns, test, started: 0, failures: Vec::new() };
+
+    let control = trials.run([None]).await;
+    assert!(trials.failures.is_empty(), "without a fault: {:?}", trials.failures);
+    let writes = control[0].1.writes;
+    assert!(writes > 0, "the operation writes nothing");
+
+    let fault = |write, arrival| Some(Fault { write, arrival });
+    let extremes = [Arrival::Never, Arrival::After(0), Arrival::Last];
+    let first = (0..writes).flat_map(|write| extremes.map(|arrival| fault(write, arrival)));
+
+    let mut second = Vec::new();
+    for (tried, seen) in trials.run(first).await {
+        if let Some(Fault { write, arrival: Arrival::Last }) = tried {
+            let positions = (1..seen.later_requests).filter(|position| is_tried(*position));
+            second.extend(positions.map(|position| fault(write, Arrival::After(position))));
+        }
+    }
+    trials.run(second).await;
+
+    let Trials { started, failures, .. } = trials;
+    println!("{writes} writes, {started} trials");
+    assert!(failures.is_empty(), "of {started} trials, these failed:\n{}", failures.join("\n"));
+}
+
+fn is_tried(position: usize) -> bool {
+    [1, 3, 8].contains(&position) || env::var_os("EACH_LATE_WRITE").is_some()
+}
+
+struct Trials<T> {
+    port: u16,
+    turns: Arc<Semaphore>,
+    test: T,
+    started: u32,
+    failures: Vec<String>,
+}
+
+impl<T: Fn(Trial) -> F, F: Future<Output = ()> + Send + 'static> Trials<T> {
+    async fn run(
+        &mut self,
+        faults: impl IntoIterator<Item = Option<Fault>>,
+    ) -> Vec<(Option<Fault>, Seen)> {
+        let mut running = JoinSet::new();
+        for fault in faults {
+            let turn = Arc::clone(&self.turns).acquire_owned().await.expect("it is open");
+            self.started += 1;
+
+            let proxy = Arc::new(WriteProxy::start(self.port, fault));
+            let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
+            let trial = Trial { number, proxy: Arc::clone(&proxy) };
+            let test = tokio::spawn((self.test)(trial));
+
+            running.spawn(async move {
+                let outcome = test.await;
+                drop(turn);
+                (fault, proxy.seen(), outcome)
+            });
+        }
+
+        let mut results = Vec::new();
+        for (fault, seen, outcome) in running.join_all().await {
+            let name = seen.failed.as_deref().unwrap_or("no write");
+            match outcome {
+                Err(panic) => self.failures.push(format!("{fault:?}, {name}: {panic}")),
+                Ok(()) => assert_eq!(seen.failed.is_some(), fault.is_some(), "{fault:?}"),
+            }
+            results.push((fault, seen));
+        }
+
+        results
+    }
+}
