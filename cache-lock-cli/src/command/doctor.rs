@@ -7,6 +7,7 @@ mod keys;
 mod problem;
 mod quorum;
 mod report;
+mod rights;
 mod sentinels;
 mod settings;
 mod trial;
@@ -29,8 +30,8 @@ use crate::{
 };
 
 const AFTER_HELP: &str = "\
-It acquires and releases a test lock, and leaves nothing behind. On a cluster or a quorum it checks each server. The report lists \
-the checks that the user's ACL does not allow.
+It acquires and releases a test lock, and leaves nothing behind. On a cluster or a quorum it checks each server. A check that \
+the server or the user's ACL does not allow is listed as \"not checked\", and does not change the exit code.
 
 Exit codes:
   0   no error was found (with --strict, no warning either)

@@ -1,3 +1,5 @@
+mod denied;
+
 use std::{any::Any, collections::BTreeSet, thread};
 
 use serde_json::Value;
@@ -85,7 +87,44 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 35] = [
+const CASES: [Case; 41] = [
+    (&["eviction"], || {
+        replying(
+            "INFO",
+            "return (redis.call('INFO'):gsub('maxmemory:', 'other:'):gsub('noeviction', 'volatile-lru'))",
+        )
+    }),
+    (&["no-replica"], || {
+        let servers = ReplicatedRedis::with(sound);
+        servers.servers()[1..].iter().for_each(RedisServer::kill);
+        wait_until("the replicas are gone", || {
+            servers.servers()[0].cli(&["INFO", "replication"]).contains("connected_slaves:0")
+        });
+        Stage { url: servers.url(), _running: vec![Box::new(servers)] }
+    }),
+    (&["unconfirmed-sentinels"], || {
+        let servers = ReplicatedRedis::with(|| sound().config("min-replicas-to-write", "1"));
+        let [left, gone @ ..] = servers.sentinels() else { panic!("there are three") };
+        let primary = servers.primary();
+        let url = left.sentinel_url(&primary.url_through(primary.port())) + denied::SENTINEL_USER;
+
+        denied::set_user(left, "+sentinel|master +sentinel|get-master-addr-by-name");
+        gone.iter().for_each(RedisServer::kill);
+        Stage { url, _running: vec![Box::new(servers)] }
+    }),
+    (&["sentinels-disagree", "few-sentinels", "no-replica"], || {
+        let servers = [sound().start(), sound().start()];
+        let sentinels =
+            servers.each_ref().map(|server| RedisServer::builder().sentinel_of(server, 1).start());
+
+        let first = sentinels[0].sentinel_url(&servers[0].url_through(servers[0].port()));
+        let url = format!("{first}&node=127.0.0.1:{}", sentinels[1].port());
+        Stage { url, _running: vec![Box::new(sentinels), Box::new(servers)] }
+    }),
+    (&["restart-wait", "quorum-server"], || in_quorum(with("min-replicas-to-write", "1"))),
+    (&["restart-wait", "quorum-server"], || {
+        in_quorum(replying("EVAL", "return redis.error_reply('ERR unknown command')"))
+    }),
     (&["input"], || {
         let stage = Stage::from(sound().start());
         Stage { url: format!("{}?timeout=5", stage.url), ..stage }
@@ -311,11 +350,19 @@ fn nothing_is_wrong_on_a_sound_server() {
 
 /// Some servers report fewer fields, and use another version format.
 #[test]
-fn missing_information_is_not_a_problem() {
+fn missing_information_is_not_checked() {
     let stage =
         replying("INFO", "return 'redis_version:df-v1.2\\r\\nmaxmemory:1\\r\\nused_memory:0'");
     let (code, found, report) = problems(&stage.url);
     assert_eq!((code, found), (Some(0), vec![]), "{report:#}");
+
+    for field in ["df-v1.2", "maxmemory_policy", "evicted_keys", "aof_enabled", "connected_slaves"]
+    {
+        assert!(report["unseen"].to_string().contains(field), "{field}: {report:#}");
+    }
+
+    let (_, _, report) = problems(&replying("CONFIG", "return {}").url);
+    assert!(report["unseen"].to_string().contains("appendfsync"), "{report:#}");
 }
 
 #[test]

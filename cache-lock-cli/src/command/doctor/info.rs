@@ -1,7 +1,7 @@
 //! Checks the server's `INFO` output.
 
 use cache_lock::private::records::ServerHandle;
-use redis::InfoDict;
+use redis::{FromRedisValue, InfoDict};
 
 use super::{problem::Problem, report::Report};
 use crate::{
@@ -37,15 +37,30 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     }
 }
 
+/// Reads a field on which a check depends. Without it, the check is reported as not run.
+fn required<T: FromRedisValue>(
+    info: &InfoDict,
+    field: &str,
+    check: &'static str,
+    report: &mut Report,
+) -> Option<T> {
+    let value = info.get(field);
+    if value.is_none() {
+        report.miss(check, format!("INFO does not report `{field}`"));
+    }
+    value
+}
+
 fn version(info: &InfoDict, report: &mut Report) {
-    let Some(version) = info.get::<String>("redis_version") else { return };
+    let Some(version) = required::<String>(info, "redis_version", "the version", report) else {
+        return;
+    };
 
     let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    // Other servers may use another version format.
-    if let [major, minor, ..] = numbers.collect::<Vec<_>>()[..]
-        && (major, minor) < OLDEST
-    {
-        report.find(Problem::Version, format!("the server has version {version}"));
+    match numbers.collect::<Vec<_>>()[..] {
+        [major, minor, ..] if (major, minor) >= OLDEST => {}
+        [_, _, ..] => report.find(Problem::Version, format!("the server has version {version}")),
+        _ => report.miss("the version", format!("`{version}` has an unknown format")),
     }
 
     // Valkey also names the version of Redis that it is compatible with.
@@ -74,8 +89,8 @@ fn activity(info: &InfoDict, report: &mut Report) {
 }
 
 fn memory(info: &InfoDict, report: &mut Report) {
-    let Some(used) = info.get::<f64>("used_memory") else { return };
-    let Some(most) = info.get::<f64>("maxmemory") else { return };
+    let Some(used) = required::<f64>(info, "used_memory", "memory", report) else { return };
+    let Some(most) = required::<f64>(info, "maxmemory", "memory", report) else { return };
 
     let mebibytes = |bytes: f64| rounded(bytes / f64::from(1 << 20));
     report.figure("memory_mib", mebibytes(used));
@@ -85,12 +100,6 @@ fn memory(info: &InfoDict, report: &mut Report) {
     }
     report.figure("maxmemory_mib", mebibytes(most));
 
-    let policy = info.get::<String>("maxmemory_policy");
-    if let Some(policy) = policy.filter(|policy| policy != "noeviction") {
-        let fact = format!("the server may evict held locks (`maxmemory-policy {policy}`)");
-        report.find(Problem::Eviction, fact);
-    }
-
     if used >= NEARLY * most {
         let percent = (100.0 * used / most).round();
         report.find(Problem::MemoryFull, format!("{percent} % of `maxmemory` is in use"));
@@ -98,7 +107,15 @@ fn memory(info: &InfoDict, report: &mut Report) {
 }
 
 fn evictions(info: &InfoDict, report: &mut Report) {
-    if let Some(evicted) = info.get::<u64>("evicted_keys") {
+    // Some managed servers have a limit, but do not report it.
+    let may_have_limit = info.get::<u64>("maxmemory") != Some(0);
+    let policy = required::<String>(info, "maxmemory_policy", "the eviction policy", report);
+    if may_have_limit && let Some(policy) = policy.filter(|policy| policy != "noeviction") {
+        let fact = format!("the server may evict held locks (`maxmemory-policy {policy}`)");
+        report.find(Problem::Eviction, fact);
+    }
+
+    if let Some(evicted) = required::<u64>(info, "evicted_keys", "past evictions", report) {
         report.figure("evicted_keys", evicted);
         if evicted > 0 {
             let fact = format!(
@@ -110,25 +127,29 @@ fn evictions(info: &InfoDict, report: &mut Report) {
 }
 
 fn persistence(info: &InfoDict, report: &mut Report) {
-    if info.get::<u8>("aof_enabled") == Some(0) {
+    if required::<u8>(info, "aof_enabled", "persistence", report) == Some(0) {
         let fact = "a restart loses the locks acquired since the last snapshot (`appendonly no`)";
         report.find(Problem::Persistence, fact);
     }
     for (field, what) in
         [("rdb_last_bgsave_status", "snapshot"), ("aof_last_write_status", "append-only file")]
     {
-        if info.get::<String>(field).is_some_and(|status| status != "ok") {
+        let status = required::<String>(info, field, "persistence", report);
+        if status.is_some_and(|status| status != "ok") {
             report.find(Problem::SaveFailed, format!("the server could not write its {what}"));
         }
     }
 }
 
 fn replication(info: &InfoDict, report: &mut Report) {
-    if info.get::<String>("role").is_some_and(|role| role != "master") {
+    if required::<String>(info, "role", "replication", report).is_some_and(|role| role != "master")
+    {
         report.find(Problem::ReadOnly, "the server is a replica, so it cannot grant locks");
     }
 
-    let replicas = info.get::<u64>("connected_slaves").unwrap_or(0);
+    let Some(replicas) = required::<u64>(info, "connected_slaves", "replication", report) else {
+        return;
+    };
     report.figure("replicas", replicas);
     if replicas == 0 {
         return;
@@ -140,9 +161,11 @@ fn replication(info: &InfoDict, report: &mut Report) {
         report.find(Problem::MinReplicas, fact);
     }
 
-    let written = info.get::<u64>("master_repl_offset").unwrap_or(0);
+    let written = required(info, "master_repl_offset", "replication", report).unwrap_or(0);
     for number in 0..replicas {
-        if let Some(replica) = info.get::<String>(&format!("slave{number}")) {
+        if let Some(replica) =
+            required::<String>(info, &format!("slave{number}"), "replication", report)
+        {
             replica_lag(&replica, written, report);
         }
     }
@@ -167,8 +190,8 @@ fn replica_lag(replica: &str, written: u64, report: &mut Report) {
 }
 
 fn connections(info: &InfoDict, report: &mut Report) {
-    if let Some(clients) = info.get::<u64>("connected_clients")
-        && let Some(most) = info.get::<u64>("maxclients")
+    if let Some(clients) = required::<u64>(info, "connected_clients", "connections", report)
+        && let Some(most) = required::<u64>(info, "maxclients", "connections", report)
     {
         report.figure("connections", clients);
         report.figure("maxclients", most);
@@ -178,7 +201,7 @@ fn connections(info: &InfoDict, report: &mut Report) {
         }
     }
 
-    if let Some(rejected) = info.get::<u64>("rejected_connections") {
+    if let Some(rejected) = required::<u64>(info, "rejected_connections", "connections", report) {
         report.figure("rejected_connections", rejected);
         if rejected > 0 {
             let fact = format!(

@@ -21,7 +21,7 @@ pub(super) async fn check(
     report: &mut Report,
 ) {
     if most == 0 {
-        return;
+        return report.miss("locks without expiry, by SCAN", "--keys is 0");
     }
 
     let search = Search { namespace, pattern: "*", foreign: true, most: Some(most) };

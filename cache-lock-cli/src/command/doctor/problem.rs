@@ -45,7 +45,7 @@ pub(super) enum Problem {
     SilentNode,
     /// Slots of the cluster are migrating
     OpenSlots,
-    /// A server of the quorum does not respond, or has just started
+    /// A server of the quorum does not respond, refuses locks, or has just started
     QuorumServer,
     /// The clocks of the quorum's servers differ by `restart_wait` or more
     QuorumClocks,
@@ -67,6 +67,10 @@ pub(super) enum Problem {
     NoExpiry,
     /// The sentinels cannot fail over
     SentinelQuorum,
+    /// The sentinels name different primaries
+    SentinelsDisagree,
+    /// Too few sentinels for a failover are known to run
+    UnconfirmedSentinels,
     /// The server could not write its data to disk
     SaveFailed,
     /// Waiters get no push notifications
@@ -167,6 +171,14 @@ impl Problem {
             Self::SentinelQuorum => {
                 (Error, "Bring the missing sentinels back: without a quorum there is no failover.")
             }
+            Self::SentinelsDisagree => (
+                Error,
+                "Unless a failover is in progress, correct their `sentinel monitor`. Until then, two processes may hold the same lock.",
+            ),
+            Self::UnconfirmedSentinels => (
+                Warning,
+                "Give the sentinels' user the ACL rule `+sentinel|ckquorum`, or name all sentinels in the URL.",
+            ),
             Self::SaveFailed => {
                 (Error, "Check the server's log and disk. The server may refuse all writes.")
             }
@@ -192,7 +204,7 @@ impl Problem {
             }
             Self::SilentSentinel => (Warning, "Start the sentinel, or remove it from the URL."),
             Self::NoReplica => {
-                (Warning, "Add a replica: the sentinels have no server to fail over to.")
+                (Warning, "Start or add a replica: the sentinels have no server to fail over to.")
             }
             Self::Clock => (
                 Warning,

@@ -33,8 +33,17 @@ pub(super) async fn check(
         info::check(server, report).await;
         settings::check(server, report).await;
         clocks.extend(clock::check(server, report).await);
-        if trial::check_rights(locks, server, prefix, report).await.is_none() {
-            denying.push(server.name());
+        match trial::check_rights(locks, server, prefix, report).await {
+            None => denying.push(server.name()),
+            // The test lock would succeed without this server.
+            Some((_, lacks)) => {
+                if let Some((_, error)) = lacks.failures.first() {
+                    report.find(
+                        Problem::QuorumServer,
+                        format!("the server cannot grant locks: {error}"),
+                    );
+                }
+            }
         }
         keys::check(server, locks.namespace(), most_keys, report).await;
     }

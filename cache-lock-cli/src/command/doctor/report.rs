@@ -108,6 +108,11 @@ impl Report {
         figures.insert(name, value.into());
     }
 
+    /// Whether the only server has reported 0 for this figure.
+    pub(super) fn is_zero(&self, figure: &str) -> bool {
+        self.figures.get(figure).is_some_and(|value| *value == 0)
+    }
+
     fn about_node(&self, text: String) -> Fact {
         Fact { node: self.node.clone(), text }
     }

@@ -31,6 +31,9 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     match query::<Vec<Value>>(server, command(&["SLOWLOG", "GET", LAST])).await {
         Ok(entries) => {
             let slow: Vec<_> = entries.iter().filter_map(read_slow).collect();
+            if slow.len() < entries.len() {
+                report.miss("slow commands, by SLOWLOG", "some entries have an unknown format");
+            }
             slow_commands(&slow, report);
         }
         Err(error) => report.miss("slow commands, by SLOWLOG", error),
@@ -38,8 +41,8 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
 }
 
 async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Error> {
-    let appends = setting(server, "appendonly").await?.is_some_and(|value| value == "yes");
-    match setting(server, "appendfsync").await?.as_deref() {
+    let appends = setting(server, "appendonly", report).await?.is_some_and(|value| value == "yes");
+    match setting(server, "appendfsync", report).await?.as_deref() {
         Some("no") if appends => {
             let fact = "a machine crash loses the locks acquired in the last half minute (`appendfsync no`)";
             report.find(Problem::Fsync, fact);
@@ -52,8 +55,9 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
     }
 
     // All versions accept this name.
-    let limit =
-        setting(server, "lua-time-limit").await?.and_then(|limit| limit.parse::<u64>().ok());
+    let limit = setting(server, "lua-time-limit", report)
+        .await?
+        .and_then(|limit| limit.parse::<u64>().ok());
     if let Some(limit) = limit.filter(|limit| *limit == 0 || *limit > BUSY) {
         let when = if limit == 0 {
             "never be killed".to_owned()
@@ -66,9 +70,17 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
     Ok(())
 }
 
-async fn setting(server: &ServerHandle, name: &str) -> Result<Option<String>, Error> {
+async fn setting(
+    server: &ServerHandle,
+    name: &str,
+    report: &mut Report,
+) -> Result<Option<String>, Error> {
     let mut found: HashMap<String, String> =
         query(server, command(&["CONFIG", "GET", name])).await?;
+
+    if !found.contains_key(name) {
+        report.miss("a setting", format!("CONFIG GET does not report `{name}`"));
+    }
     Ok(found.remove(name))
 }
 

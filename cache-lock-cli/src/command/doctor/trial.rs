@@ -6,23 +6,16 @@ use std::{
 };
 
 use cache_lock::{
-    BackendError, BackendErrorKind, LockError, LockKey, LockManager, LockOptions,
+    BackendError, LockError, LockKey, LockManager, LockOptions,
     private::records::{RecordNames, ServerHandle},
 };
 use redis::Value;
 
-use super::{problem::Problem, report::Report};
-use crate::{
-    command::client::{command, query},
-    error::Error,
-};
+use super::{problem::Problem, report::Report, rights::Lacks};
+use crate::command::client::{command, query};
 
-/// The test lock expires if this process dies.
-const TTL_MILLIS: &str = "10000";
 /// Among this many keys, at least one belongs even to a node with few slots.
 const SEARCHED: u32 = 100_000;
-/// Owner tokens and channels share the prefix `cl2:`.
-const CHANNEL: &str = "cl2:doctor";
 
 pub(super) async fn check(
     locks: &LockManager,
@@ -31,8 +24,14 @@ pub(super) async fn check(
     report: &mut Report,
 ) {
     let Some((key, lacks)) = check_rights(locks, node, prefix, report).await else { return };
+    for (rule, error) in &lacks.failures {
+        report.miss("an ACL rule", format!("`{rule}`: {error}"));
+    }
+
     if lacks.to_lock.is_empty() {
         try_lock(locks, &[node], &key, report).await;
+    } else {
+        report.miss("a test lock", "the user lacks ACL rules");
     }
 
     if lacks.to_count {
@@ -71,6 +70,7 @@ pub(super) async fn check_rights(
 ) -> Option<(LockKey, Lacks)> {
     const WHAT: &str = "the user's permissions, by a test lock";
     if report.has(Problem::ReadOnly) {
+        report.miss(WHAT, "the server is a replica");
         return None;
     }
 
@@ -78,7 +78,10 @@ pub(super) async fn check_rights(
     // of them.
     let mut keys =
         (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
-    let key = keys.find(|key| node.has(locks.namespace().qualify(key).as_str()))?;
+    let Some(key) = keys.find(|key| node.has(locks.namespace().qualify(key).as_str())) else {
+        report.miss(WHAT, "no key with this --prefix belongs to the node");
+        return None;
+    };
     let names = match RecordNames::of(locks.namespace(), &key) {
         Ok(names) => names,
         Err(error) => {
@@ -87,12 +90,17 @@ pub(super) async fn check_rights(
         }
     };
 
-    let advice =
-        "set --namespace to the namespace of your locks, or --prefix to one of their prefixes";
-    let lacks = match lacking_rules(node, &names).await {
+    let namespace = locks.namespace().prefix();
+    let lacks = match lacking_rules(locks, node, &names).await {
         Ok(lacks) => lacks,
-        Err(error) => {
+        Err(error) if namespace.is_empty() => {
+            let advice = "set --namespace to the namespace of your locks, or --prefix to one of their prefixes";
             report.miss(WHAT, format!("{error}; {advice}"));
+            return None;
+        }
+        Err(_) => {
+            let fact = format!("the user cannot lock in this namespace without `~{namespace}*`");
+            report.find(Problem::Rights, fact);
             return None;
         }
     };
@@ -106,6 +114,20 @@ pub(super) async fn check_rights(
     }
 
     Some((key, lacks))
+}
+
+async fn lacking_rules(
+    locks: &LockManager,
+    node: &ServerHandle,
+    names: &RecordNames,
+) -> Result<Lacks, BackendError> {
+    let mut lacks = Lacks::default();
+    lacks.try_locking(node, names).await?;
+
+    if locks.restart_wait().is_none() {
+        lacks.try_waiting(node, names).await?;
+    }
+    Ok(lacks)
 }
 
 async fn try_lock(
@@ -129,80 +151,6 @@ async fn try_lock(
 fn unique() -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("doctor-{}-{}", process::id(), now.as_nanos())
-}
-
-/// The ACL rules that the user lacks.
-#[derive(Debug, Default)]
-pub(super) struct Lacks {
-    to_lock: Vec<&'static str>,
-    to_wait: Vec<&'static str>,
-    to_group: Vec<&'static str>,
-    to_count: bool,
-}
-
-/// Tries each command separately. Fails if the user may not access the keys.
-async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks, BackendError> {
-    let RecordNames { lock, waiting, .. } = names;
-    let mut lacks = Lacks::default();
-    let unknown = "0".repeat(40);
-
-    for (rule, words) in [
-        ("+set", &["SET", lock, "doctor", "PX", TTL_MILLIS][..]),
-        ("+get", &["GET", lock]),
-        ("+pttl", &["PTTL", lock]),
-        ("+pexpire", &["PEXPIRE", lock, TTL_MILLIS]),
-        ("+del", &["DEL", lock]),
-        ("+time", &["TIME"]),
-        ("+eval", &["EVAL", "return 1", "0"]),
-        // The server checks permissions before it rejects an unknown script.
-        ("+evalsha", &["EVALSHA", &unknown, "0"]),
-    ] {
-        if is_denied(node, words).await? {
-            lacks.to_lock.push(rule);
-        }
-    }
-    if node.is_node() && is_denied(node, &["ASKING"]).await? {
-        lacks.to_lock.push("+asking");
-    }
-
-    for (rule, words) in [
-        ("+zadd", &["ZADD", waiting, "1", "doctor"][..]),
-        ("+zscore", &["ZSCORE", waiting, "doctor"]),
-        ("+zrange", &["ZRANGE", waiting, "0", "0"]),
-        ("+zcard", &["ZCARD", waiting]),
-        ("+zrem", &["ZREM", waiting, "doctor"]),
-        ("+publish &cl2:*", &["PUBLISH", CHANNEL, "doctor"]),
-    ] {
-        if is_denied(node, words).await? {
-            lacks.to_wait.push(rule);
-        }
-    }
-
-    // The server checks permissions before the record's type.
-    for (rule, words) in [
-        ("+hset", &["HSET", waiting, "doctor", "1"][..]),
-        ("+hmget", &["HMGET", waiting, "doctor"]),
-        ("+hgetall", &["HGETALL", waiting]),
-    ] {
-        if is_denied(node, words).await? {
-            lacks.to_group.push(rule);
-        }
-    }
-
-    lacks.to_count = is_denied(node, &["PUBSUB", "NUMSUB", CHANNEL]).await?;
-    Ok(lacks)
-}
-
-/// Returns whether the user is denied the command. The test lock reports other errors.
-async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendError> {
-    match query::<Value>(node, command(words)).await {
-        Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
-            let message = error.to_string();
-            let is_of_key = message.contains("access") && message.contains("key");
-            if is_of_key { Err(error) } else { Ok(true) }
-        }
-        _ => Ok(false),
-    }
 }
 
 /// Acquires, extends and releases a lock.
