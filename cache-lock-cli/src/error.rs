@@ -1,15 +1,14 @@
 //! Errors with their exit codes, and warnings, which do not affect the exit code.
 
-use std::{
-    ffi::OsString,
-    io::{self, Write},
-    process::ExitCode,
-};
+use std::{ffi::OsString, io, process::ExitCode};
 
 use cache_lock::{BackendError, BackendErrorKind, LockError, LostReason};
 use serde_json::{Value, json};
 
-use crate::shown::{self, Shown};
+use crate::{
+    shown::{self, Shown},
+    stderr,
+};
 
 /// `EX_USAGE` of sysexits.h, as in flock(1).
 pub(crate) const USAGE: u8 = 64;
@@ -103,7 +102,9 @@ impl Error {
     /// Reports this error and returns the exit code that the user has chosen for it.
     pub(crate) fn end_with(&self, exit_code: u8, json: bool) -> ExitCode {
         let error = self.to_string();
-        report(&error, json.then(|| json!({ "error": error, "exit_code": exit_code })));
+        let json = json.then(|| json!({ "error": error, "exit_code": exit_code }));
+
+        stderr::note(&line(&error, json));
         ExitCode::from(exit_code)
     }
 }
@@ -128,6 +129,16 @@ pub(crate) enum Warning {
     Lost { key: String, reason: LostReason },
     #[error("{0}; the lock becomes free when its lease expires")]
     NotReleased(LockError),
+    #[error(
+        "lock `{key}` was lost before the command ended, so another job may have run at the same time; run `cache-lock doctor`"
+    )]
+    LostUnnoticed { key: String },
+    #[error(
+        "{0}; --hold-at-least is not confirmed, so the job may run again before that time has passed"
+    )]
+    NotKept(String),
+    #[error("waiting for the server: {0}")]
+    NoServer(LockError),
     #[error("waiting for the quorum: {0}")]
     NoQuorum(LockError),
     #[error(
@@ -141,22 +152,18 @@ pub(crate) enum Warning {
 }
 
 impl Warning {
+    /// Does not wait for standard error.
     pub(crate) fn report(&self, json: bool) {
         let warning = self.to_string();
-        report(&warning, json.then(|| json!({ "warning": warning })));
+        let json = json.then(|| json!({ "warning": warning }));
+
+        stderr::note_in_background(line(&warning, json));
     }
 }
 
-fn report(text: &str, json: Option<Value>) {
-    let line = match json {
+fn line(text: &str, json: Option<Value>) -> String {
+    match json {
         Some(json) => shown::json(&json),
         None => format!("cache-lock: {}\n", Shown(text)),
-    };
-    note(&line);
-}
-
-/// Writes to standard error. Unlike `eprint!`, it does not panic if that fails.
-pub(crate) fn note(text: &str) {
-    // If standard error is closed, there is nowhere else to report.
-    let _ = write!(io::stderr(), "{text}");
+    }
 }

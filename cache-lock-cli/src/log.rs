@@ -20,13 +20,25 @@ use tracing_subscriber::{
 use crate::error::Warning;
 
 /// The warnings that the command reports in its own words, or that do not apply to it.
-const REPLACED: [&str; 4] =
-    [warning::LOCK_LOST, warning::NOT_RELEASED, warning::LONG_HOLD, warning::NO_FENCING];
+const REPLACED: [&str; 5] = [
+    warning::LOCK_LOST,
+    warning::NOT_RELEASED,
+    warning::NOT_KEPT,
+    warning::LONG_HOLD,
+    warning::NO_FENCING,
+];
 
 /// Prints warnings to standard error from now on. Polling is of no interest to a command that never
 /// waits.
 pub(crate) fn print(json: bool, waits: bool) {
+    let inputs = Mutex::default();
+
     listen(move |kind, text| {
+        // After a failed connection, the command builds a second manager from the same input.
+        if kind == warning::SUSPICIOUS_INPUT && !insert(&inputs, &text) {
+            return;
+        }
+
         let is_replaced = REPLACED.contains(&kind);
         if !is_replaced && (waits || kind != warning::POLLING) {
             Warning::Logged(text).report(json);
@@ -40,13 +52,23 @@ pub(crate) fn collect() -> impl Fn() -> Vec<String> {
     let collected = Arc::new(Mutex::new(Vec::new()));
     let warnings = Arc::clone(&collected);
     listen(move |kind, text| {
-        let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
-        if kind == warning::SUSPICIOUS_INPUT && !warnings.contains(&text) {
-            warnings.push(text);
+        if kind == warning::SUSPICIOUS_INPUT {
+            insert(&warnings, &text);
         }
     });
 
     move || collected.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// Returns false if the list already has the text.
+fn insert(list: &Mutex<Vec<String>>, text: &str) -> bool {
+    let mut list = list.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let is_new = !list.iter().any(|other| other == text);
+    if is_new {
+        list.push(text.to_owned());
+    }
+    is_new
 }
 
 /// Passes the kind and the text of each warning to `report`.

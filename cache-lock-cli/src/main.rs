@@ -9,6 +9,7 @@ mod log;
 mod output;
 mod server;
 mod shown;
+mod stderr;
 
 use std::process::ExitCode;
 
@@ -26,7 +27,10 @@ fn main() -> ExitCode {
     if std::env::args_os().next().is_some_and(|name| name == command::exec::watchdog::NAME) {
         return command::exec::watchdog::run();
     }
-    run()
+
+    let exit_code = run();
+    stderr::flush();
+    exit_code
 }
 
 /// Looks for `--json` in a command line that cannot be parsed.
@@ -65,6 +69,7 @@ async fn run_subcommand(options: Options, json: bool) -> Result<ExitCode, Error>
         Command::Man(man) => command::man::run(Options::command(), man)?,
     };
 
+    stderr::flush();
     Ok(output.print(json))
 }
 
@@ -80,6 +85,6 @@ fn print_usage(message: &clap::Error) -> ExitCode {
         return Error::Usage(text.trim_start_matches("error: ").to_owned()).end(true);
     }
 
-    error::note(&format!("{text}\n"));
+    stderr::note(&format!("{text}\n"));
     ExitCode::from(error::USAGE)
 }

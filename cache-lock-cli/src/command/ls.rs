@@ -10,9 +10,10 @@ use super::{
     text::{Shown, aligned, json},
 };
 use crate::{
-    error::{Error, note},
+    error::Error,
     output::{Output, SUCCESS},
     server::Server,
+    stderr::note,
 };
 
 const AFTER_HELP: &str = "\

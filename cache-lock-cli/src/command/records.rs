@@ -104,6 +104,11 @@ impl Lease {
         self.holder.is_none().then_some("This key may not be a lock: cache-lock has not written it, and releasing it deletes its value.\n")
     }
 
+    /// Whether the value is longer than any lock's token. Only its beginning has been read.
+    pub(super) fn is_too_long(&self) -> bool {
+        self.holder.is_none() && self.token.len() > 256
+    }
+
     /// The labels of a shared lock's holders, each once.
     pub(super) fn labels(&self) -> BTreeSet<&str> {
         self.shares.iter().filter_map(|share| share.holder.label.as_deref()).collect()

@@ -11,9 +11,10 @@ use super::{
     text::{Shown, json},
 };
 use crate::{
-    error::{Error, note},
+    error::{Error, Warning},
     output::{Output, SUCCESS},
     server::Server,
+    stderr::note,
 };
 
 const AFTER_HELP: &str = "\
@@ -23,7 +24,7 @@ fencing token.
 
 Exit codes:
   0   the lock was taken away
-  1   the lock was free, or has a new holder; nothing was changed
+  1   the lock was free or has a new holder, or the key is no lock; nothing was changed
   64  an argument is wrong or missing
   69  the server cannot be reached, or refuses the request
   74  the lock was taken away, but the output cannot be written";
@@ -71,6 +72,17 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
         return Ok(unchanged(server, options, &format!("is free{}", server.place())));
     };
 
+    if lease.is_too_long() {
+        let warning = "the key's value is too long to be a lock; check the key and --namespace";
+        Warning::Logged(warning.to_owned()).report(server.json);
+        return Ok(unchanged(server, options, "was not released"));
+    }
+
+    if options.yes
+        && let Some(warning) = lease.foreign_value_warning()
+    {
+        Warning::Logged(warning.trim_end().to_owned()).report(server.json);
+    }
     if !options.yes && !confirmed(&options.key, &lease)? {
         return Ok(unchanged(server, options, "was not released"));
     }

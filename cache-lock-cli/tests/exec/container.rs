@@ -1,6 +1,6 @@
 //! `exec` as the first process of a PID namespace, as in a container.
 
-use test_support::{RedisServer, Running, signal, unshare};
+use test_support::{Fault, Proxy, RedisServer, Running, signal, unshare, wait_until};
 
 use crate::{
     common::{PROGRAM, assert_lost, only_child, try_lock},
@@ -40,4 +40,23 @@ fn first_process_ends_its_command_with_any_proc() {
         redis.cli(&["DEL", "job"]);
         assert_lost(command);
     }
+}
+
+#[test]
+fn term_while_the_first_process_connects_runs_nothing() {
+    let Some(unshare) = unshare(&["--pid", "--kill-child", "--mount-proc"]) else { return };
+    let redis = RedisServer::start();
+    let proxy = Proxy::start(redis.port());
+    proxy.set_both(Fault::Hold);
+
+    let url = redis.url_through(proxy.port());
+    let exec = [PROGRAM, "exec", "--redis", &url, "job", "-w", "10m", "--", "echo", "ran"];
+    let command = Running::start("env", &[&["--default-signal"], &unshare[..], &exec].concat());
+    wait_until("it connects", || proxy.accepted() > 0);
+
+    signal(only_child(command.process.id()), "TERM");
+    proxy.pass();
+
+    let output = command.finish();
+    assert_eq!((output.code, output.stdout.as_str()), (Some(143), ""));
 }

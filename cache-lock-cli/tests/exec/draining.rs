@@ -1,9 +1,9 @@
-//! After a terminating signal, the lock is held until the command's descendants are gone.
+//! After a signal or a timeout, the lock is held until the command's descendants are gone.
 
 use test_support::{RedisServer, Running, signal};
 
 use crate::{
-    common::{PROGRAM, assert_lost, try_lock, wait_for_renewals, wait_until_ended},
+    common::{PROGRAM, assert_lost, exec, try_lock, wait_for_renewals, wait_until_ended},
     family::Family,
 };
 
@@ -50,6 +50,44 @@ fn lock_is_held_if_the_signal_reaches_the_shell_directly() {
     let command = family.start(&redis.url(), &["--grace", "0s"], SHELL_AND_WORKER);
     signal(command.wait_for_line("shell ").parse().expect("a number"), "TERM");
     assert_eq!(drain(&redis, &family, command), Some(143));
+}
+
+#[test]
+fn lock_is_held_if_the_script_crashes_or_times_out() {
+    // ALRM makes timeout(1) act at once. A shell in between turns a signal into an exit code.
+    for (wrapper, victim, name, code) in [
+        ("exec", "shell ", "KILL", 137),
+        ("exec", "shell ", "ABRT", 134),
+        ("", "shell ", "KILL", 137),
+        ("exec timeout 1h", "wrapper ", "ALRM", 124),
+        ("exec timeout --preserve-status 1h", "wrapper ", "ALRM", 143),
+        ("timeout -s KILL 1h", "wrapper ", "ALRM", 137),
+    ] {
+        let redis = RedisServer::start();
+        let family = Family::new();
+        let job = family.command(&format!("echo \"wrapper $PPID\"; {SHELL_AND_WORKER}"));
+        let script = format!("{wrapper} {job}; exit $?");
+        let command = exec(&redis.url(), &["job", "--grace", "0s"], &script);
+        let _ = command.wait_for_line("ready ");
+
+        signal(command.wait_for_line(victim).parse().expect("a number"), name);
+
+        assert_eq!(command.wait_for_line("worker got "), "TERM");
+        assert_eq!(drain(&redis, &family, command), Some(code), "{wrapper} {name}");
+    }
+}
+
+#[test]
+fn daemon_survives_an_ordinary_failure() {
+    let redis = RedisServer::start();
+    for code in [1, 128, 255] {
+        let family = Family::new();
+        let script = format!("setsid $WORKER & exit {code}");
+        let command = family.start(&redis.url(), &["--grace", "0s"], &script);
+
+        assert_eq!(command.finish().code, Some(code));
+        assert!(!family.is_dead());
+    }
 }
 
 #[test]
@@ -100,19 +138,12 @@ fn worker_is_killed_if_the_lock_is_lost_while_it_drains() {
 #[test]
 fn full_standard_error_does_not_hide_renewals_from_the_watchdog() {
     let (redis, family) = (RedisServer::start(), Family::new());
-    let fill = "perl -e '$SIG{ALRM} = sub { exit }; alarm 1; syswrite STDERR, 1 x 4096 while 1'";
-    let job = family.command(&format!("{fill}; {SHELL_AND_WORKER}"));
-    let reader = Family::new();
-    let read_late =
-        reader.command("while [ -d $DIR -a ! -e $DIR/may-exit ]; do sleep 0.1; done; cat >&2");
-    let exec = "\"$0\" exec --redis \"$1\" job --expire 2s --grace 0s";
-    let script = format!("exec 3>&1; {exec} -- {job} 2>&1 >&3 | {read_late}");
+    let script = family.with_full_stderr("--expire 2s --grace 0s", SHELL_AND_WORKER);
     let command = Running::start("sh", &["-c", &script, PROGRAM, &redis.url()]);
     let _ = command.wait_for_line("ready ");
     signal(command.wait_for_line("shell ").parse().expect("a number"), "TERM");
     wait_for_renewals(&redis, 4);
     assert!(!family.is_dead());
     family.let_worker_exit();
-    reader.let_worker_exit();
     assert!(command.finish().stderr.contains("is held until they exit"));
 }

@@ -63,6 +63,22 @@ impl Family {
         command
     }
 
+    /// A shell command that runs a script under `exec`, whose standard error is a full pipe until
+    /// the worker may exit. `$0` is the program, and `$1` the URL.
+    pub(crate) fn with_full_stderr(&self, options: &str, script: &str) -> String {
+        let fill =
+            "perl -e '$SIG{ALRM} = sub { exit }; alarm 1; syswrite STDERR, 1 x 4096 while 1'";
+        let job = self.command(&format!("{fill}; {script}"));
+
+        let dir = self.0.path().display();
+        let reader =
+            format!("while [ -d {dir} -a ! -e {dir}/may-exit ]; do sleep 0.1; done; cat >&2");
+
+        format!(
+            "exec 3>&1; \"$0\" exec --redis \"$1\" job {options} -- {job} 2>&1 >&3 | ({reader})"
+        )
+    }
+
     pub(crate) fn let_worker_exit(&self) {
         fs::write(self.0.join("may-exit"), "").expect("the directory is writable");
     }

@@ -79,7 +79,10 @@ fn warning_leaves_the_command_alone() {
     redis.cli(&["DEL", "job"]);
     let _ = command.wait_for_line("; the command keeps running without it");
     command.process.signal("USR1");
-    assert_eq!(command.finish().code, Some(5));
+
+    let output = command.finish();
+    assert_eq!(output.code, Some(5));
+    assert_eq!(output.stdout.matches("was lost").count(), 1, "{output:?}");
 }
 
 #[test]
@@ -122,4 +125,21 @@ fn renewal_after_term_does_not_hide_that_the_command_was_ended() {
     redis.cont();
     family.let_worker_exit();
     assert_lost(command);
+}
+
+#[test]
+fn loss_before_the_first_renewal_is_one_warning() {
+    let redis = RedisServer::start();
+    let script = format!("redis-cli -p {} DEL job; exit 7", redis.port());
+
+    for option in
+        ["--json", "--no-token", "--shared", "--permits=2", "--fair", "--hold-at-least=1h"]
+    {
+        let output = exec(&redis.url(), &["job", option], &script).finish();
+
+        assert_eq!(output.code, Some(7));
+        assert_eq!(output.stderr.lines().count(), 1, "{option}: {output:?}");
+        assert!(output.stderr.contains("lock `job` was lost"), "{option}: {output:?}");
+        assert_eq!(output.stderr.starts_with(r#"{"warning":"#), option == "--json");
+    }
 }

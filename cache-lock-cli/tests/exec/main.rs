@@ -12,5 +12,6 @@ mod failover;
 mod family;
 mod killed;
 mod lost;
+mod outages;
 mod signals;
 mod terminal;

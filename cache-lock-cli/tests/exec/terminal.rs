@@ -117,6 +117,41 @@ fn ctrl_c_ends_the_script_that_runs_the_command() {
 }
 
 #[test]
+fn ctrl_c_ends_the_script_although_the_command_handles_it() {
+    let redis = RedisServer::start();
+    let step = "$| = 1; $SIG{INT} = sub { exit 1 }; print qq(turn @ARGV\\n); sleep 1 while 1";
+
+    for interpreter in ["bash", "sh"] {
+        for input in ["", "</dev/null"] {
+            let shell = Terminal::with_shell(&redis);
+            let script =
+                format!("for turn in 1 2; do $LOCK job -- perl -e \"$0\" $turn {input}; done");
+            shell.type_in(&format!("{interpreter} -c '{script}' '{step}'\n"));
+            shell.wait_for("turn 1");
+
+            shell.type_in(CTRL_C);
+            shell.wait_for_code(130);
+        }
+    }
+}
+
+#[test]
+fn command_substitution_reads_from_the_terminal() {
+    let redis = RedisServer::start();
+    let question = "sh -c 'echo question >&2; read line </dev/tty; echo $line'";
+    let picker = format!("$LOCK job -- yes | {{ read first; {question}; }}");
+
+    for command in [format!("$LOCK job -- {question}"), picker] {
+        let shell = Terminal::with_shell(&redis);
+        shell.type_in(&format!("line=$({command}); echo \"read $line\"\n"));
+        shell.wait_for("question");
+
+        shell.type_in("a line\n");
+        shell.wait_for("read a line");
+    }
+}
+
+#[test]
 fn ctrl_c_reaches_a_command_that_has_left_the_process_group() {
     let redis = RedisServer::start();
     let shell = Terminal::with_shell(&redis);

@@ -90,3 +90,27 @@ fn free_lock_stays_as_it_is() {
     assert_eq!(output.code, Some(1), "{output:?}");
     assert_eq!(server.cli(&["DBSIZE"]), "0");
 }
+
+#[test]
+fn value_that_may_be_no_lock_gets_a_warning() {
+    let server = RedisServer::start();
+    let marked_at_the_limit = "x".repeat(256) + "+x";
+
+    for (value, warning, code) in [
+        ("Ann".to_owned(), "may not be a lock", 0),
+        ("x".repeat(256), "may not be a lock", 0),
+        ("x".repeat(257), "too long to be a lock", 1),
+        (marked_at_the_limit, "too long to be a lock", 1),
+    ] {
+        for json in [&[][..], &["--json"]] {
+            server.cli(&["SET", "user:42", &value]);
+            let arguments = [&["release", "user:42", "--force", "--yes"], json].concat();
+            let output = cache_lock(&server.url(), &arguments);
+
+            assert!(output.stderr.contains(warning), "{output:?}");
+            assert_eq!(output.stderr.starts_with(r#"{"warning":"#), !json.is_empty());
+            assert_eq!(output.code, Some(code));
+            assert_eq!(server.cli(&["EXISTS", "user:42"]), code.to_string());
+        }
+    }
+}

@@ -31,6 +31,8 @@ pub(super) struct Setup {
     pub(super) namespace: String,
     /// False with `--on-lost warn`.
     pub(super) needs_lock: bool,
+    /// The command must not inherit that TTIN is ignored.
+    pub(super) needs_ttin: bool,
 }
 
 /// From `exec` to the watchdog.
@@ -59,8 +61,9 @@ pub(super) enum Report {
     TooLate,
     /// The command was stopped by this signal.
     Stopped(i32),
-    /// The command has exited after a terminating signal, and its descendants have outlasted the
-    /// grace period.
+    /// The command's process group has received an INT that did not come from `exec`.
+    CtrlC,
+    /// The command was interrupted, and its descendants have outlasted the grace period.
     Lingering,
     /// The watchdog has begun to terminate the command, because the lock is lost or about to
     /// expire.

@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
-use nix::{sys::signal::Signal, unistd::getpgrp};
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
-use super::terminal::Terminal;
+use super::terminal;
+use crate::stderr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Ended {
@@ -17,6 +18,12 @@ pub(super) enum Ended {
 impl Ended {
     pub(super) fn by(signal: Signal) -> Self {
         Self::Signal(signal as u8)
+    }
+
+    /// Whether the command was cut short, so that its steps may still run. timeout(1) exits with
+    /// 124, and a shell reports a child's fatal signal N as 128 + N.
+    pub(super) fn is_abnormal(self) -> bool {
+        matches!(self, Self::Signal(_) | Self::Code(124 | 129..=159))
     }
 
     pub(super) fn exit_code(self) -> ExitCode {
@@ -34,9 +41,9 @@ impl Ended {
 /// Ends this process with SIGINT. A shell aborts a script on Ctrl-C only if the running command
 /// dies of that signal.
 fn end_as_interrupted() {
-    let is_foreground = Terminal::open().is_some_and(|terminal| terminal.is_with(getpgrp()));
     // The first process of a container cannot kill itself with a signal.
-    if is_foreground && std::process::id() != 1 {
+    if terminal::is_in_foreground() && std::process::id() != 1 {
+        stderr::flush();
         let _ = signal_hook::low_level::emulate_default_handler(Signal::SIGINT as i32);
     }
 }

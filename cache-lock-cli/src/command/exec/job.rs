@@ -8,7 +8,7 @@ use nix::{
     sys::signal::{Signal, killpg},
     unistd::getpgrp,
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 use super::{
     channel::{Order, Report, Setup},
@@ -35,6 +35,15 @@ pub(super) struct Job<'a> {
     lost: Option<LostReason>,
     /// The watchdog has begun to terminate the command.
     is_ending: bool,
+    /// INT has reached the command's process group directly.
+    command_got_int: bool,
+    exec_got_int: bool,
+}
+
+pub(super) struct Finished {
+    pub(super) result: Result<Ended, Error>,
+    /// The result or a warning says that the lock was lost.
+    pub(super) has_reported_loss: bool,
 }
 
 impl<'a> Job<'a> {
@@ -54,17 +63,43 @@ impl<'a> Job<'a> {
         }
 
         let watchdog = WatchdogHandle::start(&setup, guard)?;
-        Ok(Self { setup, guard, signals, watchdog, terminal, json, lost: None, is_ending: false })
+        Ok(Self {
+            setup,
+            guard,
+            signals,
+            watchdog,
+            terminal,
+            json,
+            lost: None,
+            is_ending: false,
+            command_got_int: false,
+            exec_got_int: false,
+        })
     }
 
     /// Runs the command, and returns when the lock may be released.
-    pub(super) async fn run(mut self) -> Result<Ended, Error> {
+    pub(super) async fn run(mut self) -> Finished {
         self.lend_terminal();
         let result = self.supervise().await;
 
         self.watchdog.dismiss();
         self.take_terminal_back(result.as_ref().ok().copied());
-        if self.is_ending { Err(self.lost_error()) } else { result }
+
+        let result = match result {
+            _ if self.is_ending => Err(self.lost_error()),
+            Ok(_) if self.must_stop_script() => Ok(Ended::by(Signal::SIGINT)),
+            result => result,
+        };
+
+        let has_warned = self.lost.is_some() && !self.setup.needs_lock;
+        let has_reported_loss = has_warned || matches!(result, Err(Error::Lost { .. }));
+        Finished { result, has_reported_loss }
+    }
+
+    /// After Ctrl-C, bash continues a script unless its current step dies of INT, as flock(1) does.
+    fn must_stop_script(&self) -> bool {
+        let got_int = self.command_got_int || self.exec_got_int;
+        got_int && terminal::is_in_foreground() && terminal::is_in_script()
     }
 
     async fn supervise(&mut self) -> Result<Ended, Error> {
@@ -104,6 +139,7 @@ impl<'a> Job<'a> {
     async fn handle_report(&mut self, report: Option<Report>) -> Result<Option<Ended>, Error> {
         match report {
             Some(Report::Ready) => {}
+            Some(Report::CtrlC) => self.command_got_int = true,
             Some(Report::CannotRun(errno)) => {
                 mark_unused(self.guard);
                 let program = self.setup.program.clone();
@@ -114,9 +150,9 @@ impl<'a> Job<'a> {
                 return Err(self.lost_error());
             }
             Some(Report::Stopped(signal)) => {
-                self.stopped(Signal::try_from(signal).unwrap_or(Signal::SIGSTOP));
+                self.stopped(Signal::try_from(signal).unwrap_or(Signal::SIGSTOP)).await;
             }
-            Some(Report::Lingering) => self.warn(Warning::Lingering { key: self.key() }),
+            Some(Report::Lingering) => Warning::Lingering { key: self.key() }.report(self.json),
             Some(Report::Ending) => self.is_ending = true,
             Some(Report::Ended(ended)) => return Ok(Some(ended)),
             None => {
@@ -136,11 +172,13 @@ impl<'a> Job<'a> {
         if self.setup.needs_lock {
             self.watchdog.send(&Order::End);
         } else {
-            self.warn(Warning::Lost { key: self.key(), reason });
+            Warning::Lost { key: self.key(), reason }.report(self.json);
         }
     }
 
-    fn handle_signal(&self, signal: i32) {
+    fn handle_signal(&mut self, signal: i32) {
+        self.exec_got_int |= signal == Signal::SIGINT as i32;
+
         match Signal::try_from(signal) {
             Ok(Signal::SIGCHLD) => self.watchdog.keep_running(),
             // A stopped command must not resume without its lock. The watchdog continues the
@@ -153,13 +191,6 @@ impl<'a> Job<'a> {
             Ok(named) if FAULTS.contains(&named) => self.watchdog.send(&Order::Fault(signal)),
             _ => send_to_group(self.watchdog.group(), signal),
         }
-    }
-
-    /// Writes on another thread, as standard error may block while the watchdog waits for the next
-    /// renewal.
-    fn warn(&self, warning: Warning) {
-        let json = self.json;
-        spawn_blocking(move || warning.report(json));
     }
 
     fn key(&self) -> String {
@@ -177,12 +208,18 @@ impl<'a> Job<'a> {
 
     /// If the user has stopped the command, stops the whole job, so that the shell gets control
     /// back.
-    fn stopped(&self, signal: Signal) {
+    async fn stopped(&self, signal: Signal) {
         // Without a terminal there is no such shell, and the lease is renewed meanwhile.
         let Some(terminal) = &self.terminal else { return };
 
         let wants_terminal = BACKGROUND.contains(&signal);
         if wants_terminal && terminal.lend(self.watchdog.group()) {
+            return self.signal(Signal::SIGCONT);
+        }
+
+        // No shell would continue a stopped `$(..)`, so the command retries until the terminal is free.
+        if wants_terminal && self.setup.needs_ttin {
+            sleep(Duration::from_millis(20)).await;
             return self.signal(Signal::SIGCONT);
         }
 
@@ -217,7 +254,7 @@ impl<'a> Job<'a> {
             .as_ref()
             .is_some_and(|terminal| terminal.take_back(self.watchdog.group()));
 
-        if had_terminal && ended == Some(Ended::by(Signal::SIGINT)) {
+        if had_terminal && (self.command_got_int || ended == Some(Ended::by(Signal::SIGINT))) {
             // Ctrl-C has reached only the command, but is also meant for the script that runs
             // `exec`.
             let _ = killpg(getpgrp(), Signal::SIGINT);

@@ -9,8 +9,10 @@ use std::{
 
 use nix::{
     sys::signal::{SigSet, SigmaskHow, Signal},
-    unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp},
+    unistd::{Pid, getpgid, getpgrp, getppid, getsid, tcgetpgrp, tcsetpgrp},
 };
+
+use super::signals::Ignored;
 
 /// The terminal that controls this process.
 #[derive(Debug)]
@@ -61,4 +63,21 @@ pub(super) fn is_for_command() -> bool {
 /// group. Otherwise this process is in the session leader's group, as in a container.
 pub(super) fn has_job_control() -> bool {
     getsid(None) != Ok(getpgrp())
+}
+
+pub(super) fn is_in_foreground() -> bool {
+    Terminal::open().is_some_and(|terminal| terminal.is_with(getpgrp()))
+}
+
+/// Whether the parent process belongs to the same job, as a script does.
+pub(super) fn is_in_script() -> bool {
+    // The first process of a container has the parent 0, which would mean this process.
+    let parent = getppid();
+    parent.as_raw() != 0 && getpgid(Some(parent)) == Ok(getpgrp())
+}
+
+/// Whether the command's reads from the terminal would fail unnoticed. `exec` lends the terminal
+/// when TTIN stops the command, but an interactive shell ignores that signal within `$(..)`.
+pub(super) fn hides_reads() -> bool {
+    is_in_foreground() && Ignored::read().contains(Signal::SIGTTIN as i32)
 }

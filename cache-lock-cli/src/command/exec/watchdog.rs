@@ -37,9 +37,7 @@ use super::{
     deadline::now,
     descendants,
     ended::Ended,
-    signals::{
-        BACKGROUND, FAULTS, Ignored, JOB_CONTROL, LAST_SIGNAL, TERMINATING, numbers, send_to_group,
-    },
+    signals::{BACKGROUND, FAULTS, Ignored, JOB_CONTROL, LAST_SIGNAL, numbers, send_to_group},
 };
 
 mod family;
@@ -64,7 +62,7 @@ fn serve() -> io::Result<()> {
     let setup: Setup = channel.wait_for()?;
 
     descendants::adopt_orphans()?;
-    let signals = catch_all_signals()?;
+    let signals = catch_all_signals(&setup)?;
     channel.send(&Report::Ready);
 
     let Order::Lease(lease_end) = channel.wait_for()? else { return Ok(()) };
@@ -106,7 +104,7 @@ fn serve() -> io::Result<()> {
 
 /// No signal to the group may end or stop the watchdog. It cannot ignore them, as the command would
 /// inherit that, and it has to relay them.
-fn catch_all_signals() -> io::Result<Signals> {
+fn catch_all_signals(setup: &Setup) -> io::Result<Signals> {
     let (read, write) = UnixStream::pair()?;
     let signals = Signals::with_pipe(read, write, SignalOnly, [Signal::SIGCHLD as i32])?;
 
@@ -118,6 +116,11 @@ fn catch_all_signals() -> io::Result<Signals> {
         }
     }
 
+    // The command gets the default action of each signal that has a handler here.
+    if setup.needs_ttin {
+        signals.handle().add_signal(Signal::SIGTTIN as i32)?;
+    }
+
     Ok(signals)
 }
 
@@ -125,8 +128,8 @@ fn catch_all_signals() -> io::Result<Signals> {
 enum State {
     /// If the command exits now, its background processes go on without the lock.
     Running,
-    /// The command has received a terminating signal, so the lock is held until all descendants are
-    /// gone.
+    /// The command has received a terminating signal or has ended abnormally, so the lock is held
+    /// until all descendants are gone.
     Interrupted,
     /// The interrupted command has exited. Descendants that remain get TERM at this time: a shell's
     /// background jobs ignore INT and QUIT, and would hold the lock for ever.
@@ -265,6 +268,10 @@ impl Watchdog {
                 self.family.relay(signal);
             }
 
+            if named == Ok(Signal::SIGINT) {
+                self.channel.send(&Report::CtrlC);
+            }
+
             match named {
                 // These come from the terminal. TERM may be the `kill 0` of a script that exits
                 // normally.
@@ -285,8 +292,7 @@ impl Watchdog {
     fn outcome(&mut self, now: Duration) -> Option<Ended> {
         let ended = self.family.ended()?;
 
-        // A supervisor that signals all processes may reach the command before it reaches `exec`.
-        if TERMINATING.map(Ended::by).contains(&ended) {
+        if ended.is_abnormal() {
             self.interrupt();
         }
         if self.state == State::Interrupted {

@@ -35,7 +35,8 @@ for first = 1, #KEYS, 3 do
   end
   local token = unless_error(record)
   locks[#locks + 1] = {
-    token and (token:sub(1, 4) == 'cl3:' and token or token:sub(1, 256)),
+    -- This is enough to show whether it exceeds a token of 256 bytes and its mark.
+    token and (token:sub(1, 4) == 'cl3:' and token or token:sub(1, 258)),
     redis.call('PTTL', KEYS[first]),
     unless_error(redis.pcall('GET', KEYS[first + 1])),
     waiters(KEYS[first + 2]),
