@@ -1,8 +1,8 @@
 //! A flash sale: 25 buyers each order three times, and MongoDB has a stock of 30. Any number of
 //! copies may run at once. Remove the attribute and it oversells.
 //!
-//! It loses a unit if it is killed between its two writes. `group_sale.rs` uses a fenced
-//! transaction, and loses none.
+//! It loses a unit if it is killed between its two writes, and a write that arrives late can make the
+//! stock negative. `group_sale.rs` prevents both with a fenced transaction.
 //!
 //! `scripts/with-services.sh cargo run --example flash_sale --features mongodb`
 

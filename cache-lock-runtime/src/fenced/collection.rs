@@ -64,7 +64,8 @@ impl LockGuard {
 ///   matches several documents skips the one that a newer holder has written, and updates another.
 /// - **After a write with an unknown outcome, end the section.** That write may still arrive, and
 ///   the fence accepts it, since it has the holder's own token. To continue instead, send all writes
-///   through one [`session`](Self::session) with retryable writes.
+///   through one [`session`](Self::session) with retryable writes, and make each idempotent. A
+///   standalone server has no retryable writes, and they do not cover several documents.
 /// - **Protect each document with one lock.** Tokens of different keys are not ordered, so the
 ///   fence would reject the wrong holder.
 /// - **Fence every write.** Replacing the document by other means removes the fence field.

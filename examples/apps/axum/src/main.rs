@@ -70,7 +70,7 @@ impl IntoResponse for Refusal {
             // The body has started, and may have written.
             Self::Lock(error) if error.may_have_taken_effect() => {
                 eprintln!("{error}");
-                let text = "check whether you have the room before you retry\n";
+                let text = "you may have the room; repeat the request to be sure\n";
                 (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
             }
             // The body has not started. The error names servers, so the client must not see it.

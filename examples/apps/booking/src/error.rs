@@ -110,13 +110,13 @@ impl Write {
                  `Idempotency-Key`: it creates nothing twice, however often it is sent."
             }
             Self::Slot { keyed: false } => {
-                "The slot may have been created. List the slots of its day before you send the \
-                 request again, or there may be two. With an `Idempotency-Key`, a request can be \
+                "The slot may have been created. It can also appear later, so if you send the \
+                 request again, there may be two. With an `Idempotency-Key`, a request can be \
                  sent again as it is."
             }
             Self::Booking => {
                 "The slot may be yours. Send the request again: it books the slot once, and a 200 \
-                 means that it was already yours. `/me/bookings` shows it, too."
+                 means that it was already yours."
             }
             Self::Cancellation => {
                 "The booking may have been cancelled. Send the request again: a 200 means that it is \
@@ -134,8 +134,8 @@ impl Write {
     pub fn words(self) -> &'static str {
         match self {
             Self::Account { .. } => "Try to log in. If that fails, register again.",
-            Self::Booking => "Look at your bookings, or book it again: it is booked once at most.",
-            Self::Cancellation => "Look at your bookings: if it is still there, cancel it again.",
+            Self::Booking => "Book it again: it is booked once at most.",
+            Self::Cancellation => "Cancel it again to be sure.",
             Self::Slot { .. } | Self::Deletion | Self::Any => {
                 "Check whether it worked before you try again."
             }

@@ -30,27 +30,30 @@ impl Samples {
         E: From<RepositoryError> + From<HashError>,
     {
         let mut found = Vec::new();
+        let mut has_organiser = false;
         for (address, role) in ACCOUNTS {
             let Ok(email) = Email::parse(address) else { continue };
-
-            let user = match repository.user_by_email(&email).await? {
-                Some(user) => user,
-                // `--dev` creates the organiser first. Without one, the guests have registered.
-                None if role == Role::Organiser => break,
-                None => continue,
-            };
+            let Some(user) = repository.user_by_email(&email).await? else { continue };
+            has_organiser |= role == Role::Organiser;
 
             let turn = passwords.turn(Lane::Known, Ipv4Addr::LOCALHOST.into()).await?;
             if turn.verify(Password::attempt(PASSWORD), Some(user.password_hash)).await? {
-                tracing::warn!(
-                    account = address,
-                    "this sample account of --dev has a published password, so it cannot log in; \
-                     delete all sample accounts, or use another database"
-                );
                 found.push(email);
             }
         }
 
+        // `--dev` creates all three, so a single guest has registered with that password.
+        if !has_organiser && found.len() == 1 {
+            found.clear();
+        }
+
+        for email in &found {
+            tracing::warn!(
+                account = email.as_str(),
+                "this sample account of --dev has a published password, so it cannot log in; \
+                 delete all sample accounts, or use another database"
+            );
+        }
         Ok(Self(found))
     }
 

@@ -97,7 +97,7 @@ async fn a_request_whose_response_is_lost_executes_once_if_retried_as_advised() 
     let slot = lost(&service, &proxy, keyed(&service, "/slots", Some(&organiser), "s-1", &yoga));
     assert!(advice(&slot.await).contains("the same `Idempotency-Key`"));
     let slot = lost(&service, &proxy, service.post("/slots", Some(&organiser), &piano));
-    assert!(advice(&slot.await).contains("List the slots of its day"));
+    assert!(advice(&slot.await).contains("there may be two"));
     let account = lost(&service, &proxy, keyed(&service, "/register", None, "a-1", &ann));
     assert!(advice(&account.await).contains("the same `Idempotency-Key`"));
     let account = lost(&service, &proxy, service.post("/register", None, &bob));

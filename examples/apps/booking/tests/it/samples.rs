@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 
+use mongodb::bson::{Document, doc};
 use test_support::{MongoServer, RedisServer, TempDir, wait_until};
 
 use crate::service::{PASSWORD, Service, credentials, database, discard};
@@ -35,6 +36,14 @@ async fn production_refuses_them_with_a_warning_and_deletes_nothing() {
     let logged = || fs::read_to_string(&log).expect("it can be read");
     wait_until("each account is named", || ACCOUNTS.iter().all(|email| logged().contains(email)));
     assert!(!logged().contains(PASSWORD));
+
+    let client = mongodb::Client::with_uri_str(mongodb).await.expect("the URI is valid");
+    let users = client.database(&database).collection::<Document>("users");
+    let deleted = users.delete_one(doc! { "email": ACCOUNTS[0] }).await.expect("it replies");
+    assert_eq!(deleted.deleted_count, 1);
+
+    let without_organiser = Service::served(&redis.url(), &database, &[]).await;
+    assert_eq!(login(&without_organiser, ACCOUNTS[1]).await, 401);
 
     discard(&database).await;
 }
