@@ -130,7 +130,7 @@ pub(crate) enum Warning {
     #[error("{0}; the lock becomes free when its lease expires")]
     NotReleased(LockError),
     #[error(
-        "lock `{key}` was lost before the command ended, so another job may have run at the same time; run `cache-lock doctor`"
+        "lock `{key}` was lost before its release, so another job may have run at the same time; run `cache-lock doctor`"
     )]
     LostUnnoticed { key: String },
     #[error(

@@ -41,7 +41,10 @@ impl Server {
         self.warn_of_outer_namespace();
 
         #[cfg(feature = "tls")]
-        let builder = builder.tls(self.tls.config(self.url()?)?);
+        let builder = match self.tls.config(self.url()?)? {
+            Some(config) => builder.tls(config),
+            None => builder,
+        };
         Ok(builder)
     }
 

@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Instant};
 
-use cache_lock::{LockManager, ReleaseOutcome, private::mark_unused};
+use cache_lock::{LockManager, LostReason, ReleaseOutcome, private::mark_unused};
 
 pub(crate) use self::options::Options;
 use self::{
@@ -75,8 +75,11 @@ async fn connect(
     let locks = match connected {
         // The acquisition retries until its timeout.
         Err(error) if error.is_retryable() && has_time => {
-            Warning::NoServer(error).report(server.json);
-            builder.connect_lazy(url)?
+            let locks = builder.connect_lazy(url)?;
+            if locks.restart_wait().is_none() {
+                Warning::NoServer(error).report(server.json);
+            }
+            locks
         }
         connected => connected?,
     };
@@ -109,8 +112,8 @@ async fn hold(
 
     // A lost lock is released when its guard is dropped, which avoids a second message about the
     // same server.
-    let is_kept = result.is_ok() && acquired.elapsed() < options.hold_at_least;
-    if !has_reported_loss && let Err(warning) = release(guard, is_kept).await {
+    let kept_until = if result.is_ok() { acquired + options.hold_at_least } else { acquired };
+    if !has_reported_loss && let Err(warning) = release(guard, options, kept_until).await {
         warning.report(server.json);
     }
 
@@ -146,20 +149,28 @@ async fn run_job(setup: Setup, guard: &Guard, signals: Signals, json: bool) -> F
     }
 }
 
-/// `is_kept`: the server has to keep the lock for the rest of `--hold-at-least`.
-async fn release(guard: Guard, is_kept: bool) -> Result<(), Warning> {
+/// `kept_until` is the end of `--hold-at-least`.
+async fn release(guard: Guard, options: &Options, kept_until: Instant) -> Result<(), Warning> {
     let key = guard.key().to_string();
+    let is_kept = || Instant::now() < kept_until;
+
     if guard.is_lost() {
-        return Err(Warning::LostUnnoticed { key });
+        // The watchdog would have terminated a command that outlasted the lease.
+        let has_ended_in_time = options.needs_lock() && guard.lost().await == LostReason::Expired;
+        return match has_ended_in_time {
+            false => Err(Warning::LostUnnoticed { key }),
+            true if is_kept() => Err(Warning::NotKept(format!("lock `{key}` has expired"))),
+            true => Ok(()),
+        };
     }
 
     match guard.release().await {
         Ok(ReleaseOutcome::AlreadyExpired) => Err(Warning::LostUnnoticed { key }),
-        Ok(ReleaseOutcome::Unknown) if is_kept => {
+        Ok(ReleaseOutcome::Unknown) if is_kept() => {
             Err(Warning::NotKept(format!("the server no longer has lock `{key}`")))
         }
         Ok(_) => Ok(()),
-        Err(error) if is_kept => Err(Warning::NotKept(error.to_string())),
+        Err(error) if is_kept() => Err(Warning::NotKept(error.to_string())),
         Err(error) => Err(Warning::NotReleased(error)),
     }
 }

@@ -31,7 +31,8 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn config(&self, url: &str) -> Result<TlsConfig, Error> {
+    /// `None` for a URL without TLS.
+    pub(super) fn config(&self, url: &str) -> Result<Option<TlsConfig>, Error> {
         let has_tls = url
             .split_once("://")
             .is_some_and(|(scheme, _)| scheme.to_ascii_lowercase().contains("rediss"));
@@ -39,6 +40,9 @@ impl Options {
             return Err(Error::Usage(
                 "the TLS options need a URL that starts with `rediss://`".to_owned(),
             ));
+        }
+        if !has_tls {
+            return Ok(None);
         }
 
         // New connections read a file again, but a pipe can be read only once.
@@ -66,7 +70,7 @@ impl Options {
         if let Some(name) = &self.sni {
             config = config.server_name(name);
         }
-        Ok(if self.insecure { config.danger_accept_any_certificate() } else { config })
+        Ok(Some(if self.insecure { config.danger_accept_any_certificate() } else { config }))
     }
 }
 

@@ -80,7 +80,7 @@ fn lock_is_held_if_the_script_crashes_or_times_out() {
 #[test]
 fn daemon_survives_an_ordinary_failure() {
     let redis = RedisServer::start();
-    for code in [1, 128, 255] {
+    for code in [1, 128, 141, 255] {
         let family = Family::new();
         let script = format!("setsid $WORKER & exit {code}");
         let command = family.start(&redis.url(), &["--grace", "0s"], &script);

@@ -143,3 +143,19 @@ fn loss_before_the_first_renewal_is_one_warning() {
         assert_eq!(output.stderr.starts_with(r#"{"warning":"#), option == "--json");
     }
 }
+
+#[test]
+fn expiry_after_the_command_has_ended_is_no_loss() {
+    let redis = RedisServer::start();
+    let command =
+        exec(&redis.url(), &["job", "--expire", "6s"], "echo \"process $$\"; exec sleep 600");
+    let process = command.wait_for_line("process ").parse().expect("a number");
+
+    test_support::freeze(command.process.id());
+    test_support::signal(process, "HUP");
+    test_support::wait_until("the lease expires", || redis.cli(&["EXISTS", "job"]) == "0");
+    command.process.signal("CONT");
+
+    let output = command.finish();
+    assert_eq!((output.code, output.stderr.as_str()), (Some(129), ""));
+}

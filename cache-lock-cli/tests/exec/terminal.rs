@@ -140,8 +140,9 @@ fn command_substitution_reads_from_the_terminal() {
     let redis = RedisServer::start();
     let question = "sh -c 'echo question >&2; read line </dev/tty; echo $line'";
     let picker = format!("$LOCK job -- yes | {{ read first; {question}; }}");
+    let nested = format!("$LOCK outer -- $LOCK job -- timeout --foreground 1h {question}");
 
-    for command in [format!("$LOCK job -- {question}"), picker] {
+    for command in [format!("$LOCK job -- {question}"), picker, nested] {
         let shell = Terminal::with_shell(&redis);
         shell.type_in(&format!("line=$({command}); echo \"read $line\"\n"));
         shell.wait_for("question");
@@ -149,6 +150,21 @@ fn command_substitution_reads_from_the_terminal() {
         shell.type_in("a line\n");
         shell.wait_for("read a line");
     }
+}
+
+#[test]
+fn shell_keeps_its_terminal_beside_a_process_substitution() {
+    let redis = RedisServer::start();
+    let shell = Terminal::with_shell(&redis);
+    let script = "echo question >&2; read line; echo $line; exec sleep 600";
+    shell.type_in(&format!("read line < <(exec $LOCK job --expire 10m -- sh -c '{script}')\n"));
+    shell.wait_for("question");
+
+    shell.type_in("a line\n");
+    shell.wait_for_code(0);
+
+    shell.type_in("kill -USR1 $!\n");
+    wait_until("the signal ends the command", || try_lock(&redis.url()) == Some(0));
 }
 
 #[test]

@@ -31,8 +31,8 @@ pub(super) struct Setup {
     pub(super) namespace: String,
     /// False with `--on-lost warn`.
     pub(super) needs_lock: bool,
-    /// The command must not inherit that TTIN is ignored.
-    pub(super) needs_ttin: bool,
+    /// The process group of `exec`, if the command joins that and not the watchdog's.
+    pub(super) shared_group: Option<i32>,
 }
 
 /// From `exec` to the watchdog.

@@ -21,9 +21,10 @@ impl Ended {
     }
 
     /// Whether the command was cut short, so that its steps may still run. timeout(1) exits with
-    /// 124, and a shell reports a child's fatal signal N as 128 + N.
+    /// 124, and a shell reports a child's fatal signal N as 128 + N. But 141 is also the ordinary
+    /// result of `| head` under `pipefail`.
     pub(super) fn is_abnormal(self) -> bool {
-        matches!(self, Self::Signal(_) | Self::Code(124 | 129..=159))
+        matches!(self, Self::Signal(_) | Self::Code(124 | 129..=140 | 142..=159))
     }
 
     pub(super) fn exit_code(self) -> ExitCode {

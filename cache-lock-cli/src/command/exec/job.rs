@@ -150,7 +150,7 @@ impl<'a> Job<'a> {
                 return Err(self.lost_error());
             }
             Some(Report::Stopped(signal)) => {
-                self.stopped(Signal::try_from(signal).unwrap_or(Signal::SIGSTOP)).await;
+                self.stopped(Signal::try_from(signal).unwrap_or(Signal::SIGSTOP));
             }
             Some(Report::Lingering) => Warning::Lingering { key: self.key() }.report(self.json),
             Some(Report::Ending) => self.is_ending = true,
@@ -208,18 +208,12 @@ impl<'a> Job<'a> {
 
     /// If the user has stopped the command, stops the whole job, so that the shell gets control
     /// back.
-    async fn stopped(&self, signal: Signal) {
+    fn stopped(&self, signal: Signal) {
         // Without a terminal there is no such shell, and the lease is renewed meanwhile.
         let Some(terminal) = &self.terminal else { return };
 
         let wants_terminal = BACKGROUND.contains(&signal);
         if wants_terminal && terminal.lend(self.watchdog.group()) {
-            return self.signal(Signal::SIGCONT);
-        }
-
-        // No shell would continue a stopped `$(..)`, so the command retries until the terminal is free.
-        if wants_terminal && self.setup.needs_ttin {
-            sleep(Duration::from_millis(20)).await;
             return self.signal(Signal::SIGCONT);
         }
 

@@ -3,6 +3,7 @@
 use std::{ffi::OsString, time::Duration};
 
 use cache_lock::LockOptions;
+use nix::unistd::Pid;
 
 use super::{channel::Setup, deadline::Timing, guard::Kind, terminal};
 use crate::duration::duration;
@@ -108,6 +109,10 @@ impl Options {
             .fair(self.fair)
     }
 
+    pub(super) fn needs_lock(&self) -> bool {
+        self.on_lost == OnLost::Kill
+    }
+
     pub(super) fn kind(&self) -> Kind {
         match self.permits {
             Some(permits) => Kind::Permit(permits.into()),
@@ -123,8 +128,8 @@ impl Options {
             arguments: self.command[1..].to_vec(),
             timing: Timing { lease, grace: self.grace },
             namespace: namespace.to_owned(),
-            needs_lock: self.on_lost == OnLost::Kill,
-            needs_ttin: terminal::hides_reads(),
+            needs_lock: self.needs_lock(),
+            shared_group: terminal::group_to_share().map(Pid::as_raw),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use nix::{
-    sys::signal::{SigSet, Signal, killpg},
+    sys::signal::{SigSet, Signal},
     unistd::Pid,
 };
 use tokio::{
@@ -79,13 +79,22 @@ fn real_time() -> impl Iterator<Item = rustix::process::Signal> {
 
 /// Sends a signal to a process group. Errors are ignored, since the group may just have ended.
 pub(super) fn send_to_group(group: Pid, signal: i32) {
-    if let Ok(named) = Signal::try_from(signal) {
-        let _ = killpg(group, named);
-    } else if let Some(signal) = real_time().find(|real_time| real_time.as_raw() == signal)
-        && let Some(group) = rustix::process::Pid::from_raw(group.as_raw())
-    {
+    if let Some((group, signal)) = for_rustix(group, signal) {
         let _ = rustix::process::kill_process_group(group, signal);
     }
+}
+
+pub(super) fn send_to_process(process: Pid, signal: i32) {
+    if let Some((process, signal)) = for_rustix(process, signal) {
+        let _ = rustix::process::kill_process(process, signal);
+    }
+}
+
+fn for_rustix(id: Pid, signal: i32) -> Option<(rustix::process::Pid, rustix::process::Signal)> {
+    let named = rustix::process::Signal::from_named_raw(signal);
+    let signal = named.or_else(|| real_time().find(|real_time| real_time.as_raw() == signal));
+
+    rustix::process::Pid::from_raw(id.as_raw()).zip(signal)
 }
 
 /// Signals that are received instead of having their default effect.

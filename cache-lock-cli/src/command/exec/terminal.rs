@@ -12,7 +12,7 @@ use nix::{
     unistd::{Pid, getpgid, getpgrp, getppid, getsid, tcgetpgrp, tcsetpgrp},
 };
 
-use super::signals::Ignored;
+use super::{descendants, signals::Ignored};
 
 /// The terminal that controls this process.
 #[derive(Debug)]
@@ -76,8 +76,15 @@ pub(super) fn is_in_script() -> bool {
     parent.as_raw() != 0 && getpgid(Some(parent)) == Ok(getpgrp())
 }
 
-/// Whether the command's reads from the terminal would fail unnoticed. `exec` lends the terminal
-/// when TTIN stops the command, but an interactive shell ignores that signal within `$(..)`.
-pub(super) fn hides_reads() -> bool {
-    is_in_foreground() && Ignored::read().contains(Signal::SIGTTIN as i32)
+/// The foreground group, if the command has to join it to read from the terminal.
+///
+/// Within `$(..)` and `<(..)`, an interactive shell ignores TTIN, so `exec` would not learn that the
+/// command wants the terminal. Lending it in advance would make the reads of the shell fail.
+pub(super) fn group_to_share() -> Option<Pid> {
+    let group = getpgrp();
+    let hides_reads = Ignored::read().contains(Signal::SIGTTIN as i32) && !is_for_command();
+
+    // A group outside of the PID namespace has the ID 0.
+    let can_share = group.as_raw() != 0 && descendants::are_visible();
+    (hides_reads && can_share && is_in_foreground()).then_some(group)
 }

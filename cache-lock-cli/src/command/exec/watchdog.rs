@@ -24,7 +24,7 @@ use nix::{
     errno::Errno,
     poll::{PollFd, PollFlags, poll},
     sys::signal::{SigSet, Signal},
-    unistd::getpgrp,
+    unistd::{Pid, getpgrp},
 };
 use signal_hook::{
     consts::FORBIDDEN,
@@ -62,7 +62,7 @@ fn serve() -> io::Result<()> {
     let setup: Setup = channel.wait_for()?;
 
     descendants::adopt_orphans()?;
-    let signals = catch_all_signals(&setup)?;
+    let signals = catch_all_signals()?;
     channel.send(&Report::Ready);
 
     let Order::Lease(lease_end) = channel.wait_for()? else { return Ok(()) };
@@ -75,11 +75,11 @@ fn serve() -> io::Result<()> {
     // `exec` blocks the fault signals, and the watchdog inherits that mask. The command must not.
     let faults: SigSet = FAULTS.into_iter().collect();
     faults.thread_unblock()?;
-    let command = spawn(&setup.program, &setup.arguments, stdin);
+    let command = spawn(&setup, stdin);
     let _ = faults.thread_block();
 
     let family = match command {
-        Ok(command) => Family::new(command),
+        Ok(command) => Family::new(command, setup.shared_group.map(Pid::from_raw)),
         Err(error) => {
             let errno = error.raw_os_error().unwrap_or(Errno::EINVAL as i32);
             channel.send(&Report::CannotRun(errno));
@@ -104,7 +104,7 @@ fn serve() -> io::Result<()> {
 
 /// No signal to the group may end or stop the watchdog. It cannot ignore them, as the command would
 /// inherit that, and it has to relay them.
-fn catch_all_signals(setup: &Setup) -> io::Result<Signals> {
+fn catch_all_signals() -> io::Result<Signals> {
     let (read, write) = UnixStream::pair()?;
     let signals = Signals::with_pipe(read, write, SignalOnly, [Signal::SIGCHLD as i32])?;
 
@@ -114,11 +114,6 @@ fn catch_all_signals(setup: &Setup) -> io::Result<Signals> {
             // It fails for a number that the system lacks or reserves.
             let _ = signals.handle().add_signal(signal);
         }
-    }
-
-    // The command gets the default action of each signal that has a handler here.
-    if setup.needs_ttin {
-        signals.handle().add_signal(Signal::SIGTTIN as i32)?;
     }
 
     Ok(signals)

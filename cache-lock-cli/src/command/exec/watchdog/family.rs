@@ -8,19 +8,25 @@ use nix::{
 };
 use rustix::process::{WaitOptions, wait};
 
-use crate::command::exec::{descendants, ended::Ended, signals::send_to_group};
+use crate::command::exec::{
+    descendants,
+    ended::Ended,
+    signals::{send_to_group, send_to_process},
+};
 
-/// The command starts in the watchdog's process group.
+/// The command starts in the watchdog's process group, unless it shares that of `exec`.
 #[derive(Debug)]
 pub(super) struct Family {
     command: Pid,
+    /// It has other members, so the family's processes there are signalled one by one.
+    shared_group: Option<Pid>,
     ended: Option<Ended>,
     has_children: bool,
 }
 
 impl Family {
-    pub(super) fn new(command: Pid) -> Self {
-        Self { command, ended: None, has_children: true }
+    pub(super) fn new(command: Pid, shared_group: Option<Pid>) -> Self {
+        Self { command, shared_group, ended: None, has_children: true }
     }
 
     /// How the command itself has ended, as of the last [`reap`](Self::reap).
@@ -62,7 +68,12 @@ impl Family {
     pub(super) fn signal_all(&self, signal: Signal) {
         let processes = descendants::trees_of(descendants::children());
         let own_group = getpgrp();
-        let leaders: HashSet<_> = processes.iter().copied().chain([own_group]).collect();
+        let mut reached: HashSet<_> = processes.iter().copied().chain([own_group]).collect();
+
+        // The terminal has already sent these to the shared group.
+        if matches!(signal, Signal::SIGINT | Signal::SIGQUIT) {
+            reached.extend(self.shared_group);
+        }
 
         for signal in [signal, Signal::SIGCONT] {
             // Signal whole groups where possible, since that also reaches a child that is just
@@ -70,7 +81,7 @@ impl Family {
             let _ = killpg(own_group, signal);
             for &process in &processes {
                 let _ = killpg(process, signal);
-                if getpgid(Some(process)).is_ok_and(|group| !leaders.contains(&group)) {
+                if getpgid(Some(process)).is_ok_and(|group| !reached.contains(&group)) {
                     let _ = kill(process, signal);
                 }
             }
@@ -78,10 +89,18 @@ impl Family {
     }
 
     /// Passes a signal on to a command that has moved to a process group of its own, as timeout(1)
-    /// does.
+    /// does, and to the processes in a shared group.
     pub(super) fn relay(&self, signal: i32) {
         if self.ended.is_none() {
             send_to_group(self.command, signal);
+        }
+
+        if let Some(group) = self.shared_group {
+            for process in descendants::trees_of(descendants::children()) {
+                if getpgid(Some(process)) == Ok(group) {
+                    send_to_process(process, signal);
+                }
+            }
         }
     }
 

@@ -2,10 +2,13 @@
 
 use std::{
     env,
-    ffi::{OsStr, OsString},
+    ffi::OsStr,
     fs::File,
     io::{self, Read},
-    os::{fd::OwnedFd, unix::ffi::OsStrExt},
+    os::{
+        fd::OwnedFd,
+        unix::{ffi::OsStrExt, process::CommandExt as _},
+    },
     path::{Path, PathBuf},
     process::Command,
 };
@@ -15,11 +18,21 @@ use nix::{
     unistd::{AccessFlags, Pid, access},
 };
 
-pub(super) fn spawn(program: &OsStr, arguments: &[OsString], stdin: OwnedFd) -> io::Result<Pid> {
-    let child = match Command::new(program).args(arguments).stdin(stdin.try_clone()?).spawn() {
+use crate::command::exec::channel::Setup;
+
+pub(super) fn spawn(setup: &Setup, stdin: OwnedFd) -> io::Result<Pid> {
+    let program = &setup.program;
+    let start = |command: &mut Command| {
+        if let Some(group) = setup.shared_group {
+            command.process_group(group);
+        }
+        command.args(&setup.arguments).stdin(stdin.try_clone()?).spawn()
+    };
+
+    let child = match start(&mut Command::new(program)) {
         Err(error) if error.raw_os_error() == Some(Errno::ENOEXEC as i32) => {
             let script = find(program).filter(|file| is_text(file)).ok_or(error)?;
-            Command::new("/bin/sh").arg("--").arg(script).args(arguments).stdin(stdin).spawn()
+            start(Command::new("/bin/sh").arg("--").arg(script))
         }
         child => child,
     };
