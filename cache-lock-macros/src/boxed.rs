@@ -46,9 +46,10 @@ pub(crate) fn take(function: &mut ItemFn, args: &Args, errors: &mut Errors) -> O
     let output = output(&function.sig.output)?;
 
     let mut body = std::mem::take(&mut block.block.stmts);
-    unlocked::check_work_before_box(&function.block, errors);
 
     let is_needed = |name: &Ident| args.uses(name) || marks::is_lock_key(&function.sig, name);
+    unlocked::check_work_before_box(&function.block, is_needed, errors);
+
     let type_hint = preamble::take_type_hint(&mut body);
     let arguments = preamble::take_moves(&mut body, &function.sig, is_needed, errors);
 

@@ -2,7 +2,7 @@
 
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
-const EXPIRE_MIN: u64 = 100;
+pub(crate) const EXPIRE_MIN: u64 = 100;
 const EXPIRE_MAX: u64 = 24 * 3_600_000;
 const RETAIN_MAX: u64 = 1_000;
 
@@ -26,7 +26,9 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
         return Ok(millis);
     }
 
-    match humantime::parse_duration(&trimmed.to_lowercase()) {
+    // humantime panics if the terms add up to exactly 2^64 seconds.
+    let parsed = std::panic::catch_unwind(|| humantime::parse_duration(&trimmed.to_lowercase()));
+    match parsed.map_err(|_| too_long(name))? {
         Ok(time) if time.subsec_nanos() % 1_000_000 != 0 => {
             Err(format!("{text:?} is not a whole number of milliseconds"))
         }
@@ -123,6 +125,14 @@ mod tests {
         assert_eq!(parse("timeout", "3h"), Ok(10_800_000));
         assert_eq!(parse("timeout", "0s"), Ok(0));
         assert_eq!(parse("timeout", "007ms"), Ok(7));
+    }
+
+    #[test]
+    fn sum_that_overflows_is_an_error() {
+        assert_eq!(
+            parse("timeout", "18446744073709551615s 1000ms"),
+            Err(super::too_long("timeout"))
+        );
     }
 
     #[test]

@@ -242,6 +242,10 @@ impl Function {
 
 /// Warns about a part of an argument that does not move into the task, and may be a guard.
 fn check_left_behind(pat: &Pat, ty: &Type, errors: &mut Errors) {
+    if types::is_extractor(ty) {
+        return;
+    }
+
     let may_guard = |part: &types::Part<'_>| {
         !pattern::binds_everything(part.pat) && !types::is_plain_data(part.ty)
     };

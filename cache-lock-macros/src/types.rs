@@ -52,6 +52,13 @@ pub(crate) fn is_plain_data(ty: &Type) -> bool {
         || is_one_of(ty, &["bool", "char", "f32", "f64", "PhantomData"])
 }
 
+/// Whether a web framework fills the value from the request, or clones it from shared state. An
+/// `Extension` does not count, since a middleware may put a guard there.
+pub(crate) fn is_extractor(ty: &Type) -> bool {
+    is_one_of(ty, &["ConnectInfo", "Form", "Json", "Path", "Query", "State", "TypedHeader"])
+        && first_argument(ty).is_some()
+}
+
 /// Recognises `HashMap`, `BTreeMap`, `IndexMap` and the like, also behind a pointer.
 pub(crate) fn is_map(ty: &Type) -> bool {
     match ty {

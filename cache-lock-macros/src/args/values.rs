@@ -181,7 +181,13 @@ fn literal_time(
     errors: &mut Errors,
 ) -> syn::Result<Time> {
     let millis = match literal {
-        Lit::Str(text) => duration::parse(name, &text.value()),
+        Lit::Str(text) => {
+            let parsed = duration::parse(name, &text.value());
+            if name == "max_hold" && matches!(parsed, Ok(..duration::EXPIRE_MIN)) {
+                errors.warn(text.span(), "`max_hold` is below the shortest lease, so every call fails; set it to at least 100ms");
+            }
+            parsed
+        }
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
             // `hold_at_least` is usually minutes or hours, and other schedulers count it in
             // seconds, so larger numbers are suspect too.

@@ -33,6 +33,21 @@ fn is_type_hint(statement: &Stmt) -> bool {
 
 /// Removes async_trait's moves of the arguments. If the attribute needs a name that the next
 /// statements take out of a parameter, it removes those too, and warns if they do other work.
+///
+/// For the parameters `id`, `pair` and `other`, and an attribute that uses `id` and `seat`:
+///
+/// | leading statement | runs | warning |
+/// |---|---|---|
+/// | `let id = id;`, and async_trait's other moves | before the lock | none |
+/// | `let (hall, seat) = pair;` | before the lock | none |
+/// | `let (hall, id) = id;` | before the lock | the key has only a part of `id` |
+/// | `let Some(seat) = other else { .. };` | before the lock | it does work |
+/// | `let copy = other;` | before the lock only if one of the three rows above follows | none |
+/// | `let id = other;` | in the body, like all that follows | the key has the parameter |
+/// | any statement whose value is no parameter | in the body, like all that follows | none |
+///
+/// So the first `generated` statements are always removed. The user's own are removed up to
+/// `last_needed`, which is searched for among the first `movable`.
 pub(super) fn take_moves(
     body: &mut Vec<Stmt>,
     sig: &Signature,
@@ -65,6 +80,11 @@ pub(super) fn take_moves(
             errors.warn(
                 moved.local.let_token.span,
                 "this statement runs before the lock is acquired, since the attribute uses a name from the body; move the statement to the caller, and pass the value as a parameter",
+            );
+        } else if let Some(name) = moved.narrowed_name().filter(|name| is_needed(name)) {
+            errors.warn(
+                name.span(),
+                format!("the attribute uses this part of `{name}`, and not the whole parameter; to keep that key, give the part another name, and use it in the attribute"),
             );
         }
     }
@@ -124,6 +144,15 @@ impl MovedArgument {
             pat => pat,
         };
         plain_name(pat) == Some(&self.parameter)
+    }
+
+    /// The binding that gives the parameter's name to only a part of it.
+    fn narrowed_name(&self) -> Option<&Ident> {
+        let has_other_parts =
+            self.names().count() > 1 || !pattern::binds_everything(&self.local.pat);
+        let is_whole = matches!(self.local.pat, Pat::Ident(_));
+
+        self.names().find(|name| **name == self.parameter).filter(|_| has_other_parts && !is_whole)
     }
 
     fn shadows_another_parameter(&self, sig: &Signature) -> bool {

@@ -1,17 +1,24 @@
 //! Warns about work before the box, which runs without the lock.
 
 use proc_macro2::Ident;
-use syn::{Block, Expr, Local, Stmt, UnOp, spanned::Spanned as _};
+use syn::{
+    Block, Expr, ExprPath, Local, Macro, Stmt, Token, UnOp, punctuated::Punctuated,
+    spanned::Spanned as _, visit::Visit,
+};
 
-use crate::errors::Errors;
+use crate::{errors::Errors, pattern};
 
 /// The functions and methods that make an owned value for an `async move` block.
 const COPIES: &[&str] = &[
+    "Some",
+    "as_deref",
     "as_ref",
     "as_str",
     "clone",
     "cloned",
     "copied",
+    "downgrade",
+    "from",
     "into",
     "to_owned",
     "to_path_buf",
@@ -20,15 +27,50 @@ const COPIES: &[&str] = &[
 ];
 
 /// Warns about the first statement before the final `Box::pin` that does more than copy a value.
-pub(super) fn check_work_before_box(function: &Block, errors: &mut Errors) {
+///
+/// The key is computed before the block. So if a statement that normalises it moved there, calls for
+/// the same resource would get different locks.
+pub(super) fn check_work_before_box(
+    function: &Block,
+    is_needed: impl Fn(&Ident) -> bool,
+    errors: &mut Errors,
+) {
     let Some((_, before)) = function.stmts.split_last() else { return };
+    let Some(first) = before.iter().position(|statement| !only_copies(statement)) else { return };
+    let work = &before[first];
 
-    if let Some(work) = before.iter().find(|statement| !only_copies(statement)) {
-        errors.warn(
-            work.span(),
-            "this statement runs before the lock is acquired; move it into the `async` block",
-        );
+    let defined = defined_names(work).into_iter().find(|name| is_needed(name));
+    let mut involved = before[first..].iter().flat_map(defined_names).chain(used_names(work));
+
+    let advice = match (defined, involved.find(|name| is_needed(name))) {
+        (Some(name), _) => format!(
+            "the attribute uses `{name}`, so compute it in the caller, and pass it as a parameter"
+        ),
+        (None, Some(name)) => format!(
+            "if it affects `{name}`, which the attribute uses, move it to the caller, and otherwise into the `async` block"
+        ),
+        (None, None) => "move it into the `async` block".to_owned(),
+    };
+    errors.warn(work.span(), format!("this statement runs before the lock is acquired; {advice}"));
+}
+
+fn defined_names(statement: &Stmt) -> Vec<&Ident> {
+    let Stmt::Local(local) = statement else { return Vec::new() };
+    pattern::names(&local.pat).into_iter().map(|name| &name.ident).collect()
+}
+
+fn used_names(statement: &Stmt) -> Vec<&Ident> {
+    struct Collect<'a>(Vec<&'a Ident>);
+
+    impl<'a> Visit<'a> for Collect<'a> {
+        fn visit_expr_path(&mut self, path: &'a ExprPath) {
+            self.0.extend(path.path.get_ident());
+        }
     }
+
+    let mut collect = Collect(Vec::new());
+    collect.visit_stmt(statement);
+    collect.0
 }
 
 fn only_copies(statement: &Stmt) -> bool {
@@ -54,6 +96,8 @@ fn is_copy(value: &Expr) -> bool {
         Expr::Reference(reference) => is_copy(&reference.expr),
         Expr::Unary(unary) => matches!(unary.op, UnOp::Deref(_)) && is_copy(&unary.expr),
         Expr::Tuple(tuple) => tuple.elems.iter().all(is_copy),
+        Expr::Array(array) => array.elems.iter().all(is_copy),
+        Expr::Macro(call) => is_copying_macro(&call.mac),
         Expr::MethodCall(call) => {
             copies(&call.method) && call.args.is_empty() && is_copy(&call.receiver)
         }
@@ -62,6 +106,22 @@ fn is_copy(value: &Expr) -> bool {
         }
         _ => false,
     }
+}
+
+/// Recognises `format!` and `vec!` with arguments that do no work.
+fn is_copying_macro(call: &Macro) -> bool {
+    let is_known =
+        call.path.segments.last().is_some_and(|last| last.ident == "format" || last.ident == "vec");
+    let Ok(arguments) = call.parse_body_with(Punctuated::<Expr, Token![,]>::parse_terminated)
+    else {
+        return false;
+    };
+
+    is_known
+        && arguments.iter().all(|argument| match argument {
+            Expr::Assign(named) => is_copy(&named.right),
+            positional => is_copy(positional),
+        })
 }
 
 fn last_name(function: &Expr) -> Option<&Ident> {

@@ -37,9 +37,37 @@ fn shadowed_key(item: u8, other: u8) -> Pin<Box<dyn Future<Output = Result<u8, L
     })
 }
 
+#[cache_lock(prefix = "user", key = "{email}")]
+fn normalised_key(email: String) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    let email = email.to_lowercase();
+    Box::pin(async move { Ok(1) })
+}
+
+#[cache_lock(prefix = "user", key = "{email}")]
+fn changed_key(mut email: String) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    email.make_ascii_lowercase();
+    Box::pin(async move { Ok(1) })
+}
+
+#[cache_lock(prefix = "seat", key = "{id}")]
+fn narrowed_key(id: (u8, u8)) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    Box::pin(async move {
+        let (_hall, id) = id;
+        Ok(id)
+    })
+}
+
+#[cache_lock(prefix = "stock")]
+fn reads_in_a_macro(stock: &Mutex<u8>) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    let text = format!("{left}", left = stock.lock().unwrap());
+    Box::pin(async move { Ok(1) })
+}
+
 // This one has no warning.
 #[cache_lock(prefix = "stock", key = "{name}")]
 fn clones(name: &str, shop: &(Arc<u8>, u8)) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    let owned = String::from(name);
+    let text = format!("{name} {} {limit}", shop.0, limit = shop.1);
     let name = name.to_owned();
     let (stock, limit) = (Arc::clone(&shop.0), shop.1);
     let whole = (*shop).clone();

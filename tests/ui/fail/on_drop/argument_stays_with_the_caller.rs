@@ -59,4 +59,17 @@ async fn plain_data((id, _): (u64, String)) -> Result<(), LockError> {
     Ok(())
 }
 
+struct Json<T>(T);
+struct State<T>(T);
+struct App;
+struct Order {
+    id: u64,
+    note: String,
+}
+
+#[cache_lock(prefix = "job", key = "{id}", on_drop = "finish")]
+async fn extractors(State(_): State<App>, Json(Order { id, .. }): Json<Order>) -> Result<(), LockError> {
+    Ok(())
+}
+
 fn main() {}
