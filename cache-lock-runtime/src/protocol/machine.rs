@@ -171,7 +171,7 @@ impl Machine<'_> {
 
     /// The next time at which [`on_timer`](Self::on_timer) has work.
     pub(crate) fn due(&self) -> Option<Instant> {
-        let of_permits = self.queue.permits.due(!self.queue.waiters.is_empty());
+        let of_permits = self.queue.permits.due(self.has_blocked_waiters());
         self.phase_due().into_iter().chain(of_permits).min()
     }
 

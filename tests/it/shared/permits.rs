@@ -40,6 +40,7 @@ simulated! {
         lowered_limit_ends_hand_overs,
         expired_permit_is_replaced_while_its_guard_lives;
     alone:
+        parked_caller_keeps_no_other_from_a_free_permit,
         overload_is_contention_without_a_script_call_per_caller,
         permits_are_handed_over_without_requests,
         each_manager_waits_once_and_freed_permits_go_round,
@@ -426,4 +427,24 @@ async fn unanswered_request_for_several_permits_is_taken_back() {
     eventually("they are taken back", || server.cli(&["EXISTS", KEY]) == "0").await;
     proxy.pass();
     wait_until_idle(&locks).await;
+}
+
+/// An untaken offer has a timer of 20 ms, with which the replies may coincide.
+async fn parked_caller_keeps_no_other_from_a_free_permit() {
+    let server = RedisServer::start();
+
+    for latency in (0..=20).map(ms) {
+        let proxy = Proxy::with_latency(server.port(), latency);
+        let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+        let key = format!("gateway:{latency:?}");
+
+        let mut parked = pin!(locks.acquire_permit(&*key, 2, &PATIENT));
+        assert!(parked.as_mut().now_or_never().is_none());
+        sleep(3 * HEAD_START).await;
+
+        let start = Instant::now();
+        let _permit =
+            locks.acquire_permit(&*key, 2, &ONCE.expire(ms(5000))).await.expect("one is free");
+        assert!(start.elapsed() <= ROUND_TRIP + 2 * latency, "{latency:?}: {:?}", start.elapsed());
+    }
 }

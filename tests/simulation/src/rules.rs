@@ -18,7 +18,6 @@ use crate::plan::{Fault, Key, Kind, Plan, Setup};
 pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
     let mut run =
         Run { setup: &plan.setup, planned: &plan.faults, faults: plan.faults.clone(), history };
-    run.faults.extend(run.late_discoveries());
     run.faults.sort_by_key(|fault| fault.span);
 
     let mut findings = Findings::default();
@@ -26,6 +25,11 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
     run.check_losses(&mut findings);
     run.check_outcomes(&mut findings);
     run.check_computations(&mut findings);
+    run.check_refusals(&mut findings);
+
+    // A late discovery excuses only a delay.
+    run.faults.extend(run.late_discoveries());
+    run.faults.sort_by_key(|fault| fault.span);
     run.check_progress(&mut findings);
     findings
 }

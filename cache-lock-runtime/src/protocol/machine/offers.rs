@@ -48,6 +48,12 @@ impl Machine<'_> {
         self.queue.permits.room() > 0 && !self.queue.permits.was_refused
     }
 
+    /// Whether waiters depend on an offer. Those that can get a free permit must stay in the queue,
+    /// or the response would find no waiter, and the manager would release their permit.
+    pub(super) fn has_blocked_waiters(&self) -> bool {
+        self.queue.has_waiters() && !self.has_free_permits()
+    }
+
     /// Ends the offers that have expired, and wakes further waiters for those that remain.
     pub(super) fn on_offer_timer(&mut self) {
         let now = self.env.now;
@@ -59,7 +65,7 @@ impl Machine<'_> {
         }
 
         self.end_offers();
-        if self.queue.waiters.is_empty() {
+        if !self.has_blocked_waiters() {
             return;
         }
 
@@ -84,7 +90,7 @@ impl Machine<'_> {
     fn end_offers(&mut self) {
         let now = self.env.now;
         let others_wait = self.others_wait();
-        let has_local_rival = self.queue.has_waiters() && !self.has_free_permits();
+        let has_local_rival = self.has_blocked_waiters();
         let is_alone = !others_wait && !has_local_rival && !self.env.is_ending;
 
         let mut leases = Vec::new();

@@ -13,11 +13,16 @@ use crate::time::{Millis, Span};
 const TURNS: usize = 12;
 
 impl Run<'_> {
+    pub(super) fn check_refusals(&self, findings: &mut Findings) {
+        for call in &self.history.calls {
+            self.on(call.request.keys[0]).check_refusal(call, findings);
+        }
+    }
+
     pub(super) fn check_progress(&self, findings: &mut Findings) {
         let mut stalls = BTreeMap::new();
         for call in &self.history.calls {
             let run = self.on(call.request.keys[0]);
-            run.check_refusal(call, findings);
             run.check_waiting(call, &mut stalls, findings);
             run.check_turns(call, findings);
             run.check_fair_order(call, findings);

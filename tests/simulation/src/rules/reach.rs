@@ -71,7 +71,7 @@ impl Run<'_> {
     }
 
     /// An idle process learns that a node's old address is silent only from its next call there. For
-    /// that process, it is like a connection that breaks then.
+    /// that process, the delay is that of a connection that breaks then.
     pub(super) fn late_discoveries(&self) -> Vec<Fault> {
         let mut discoveries = Vec::new();
 
