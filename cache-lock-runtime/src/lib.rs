@@ -9,6 +9,8 @@ mod combine;
 mod driver;
 mod engine;
 mod fenced;
+#[cfg(all(test, feature = "redis"))]
+mod mutations;
 #[doc(hidden)]
 pub mod private;
 mod protocol;

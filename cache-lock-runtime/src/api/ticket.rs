@@ -217,6 +217,9 @@ impl LockManager {
     /// was not adopted within the `expire` of its guard. [`LockError::Backend`] if the request
     /// failed, in which case the ticket may no longer be valid.
     ///
+    /// [`LockError::ShutDown`] during a drain leaves the ticket valid, since a drain waits for each
+    /// adoption that has begun. A shutdown does not wait, so the ticket may then be used up.
+    ///
     /// # Cancel safety
     /// A cancelled call may have used up the ticket. The lock is then released in the background.
     pub async fn adopt(
@@ -225,6 +228,9 @@ impl LockManager {
         options: &LockOptions,
     ) -> Result<LockGuard, LockError> {
         let LockTicket { key, untrimmed, record } = ticket;
+
+        // A drain must wait, since no other process can adopt a ticket that this call has used up.
+        let _section = self.core().sections.enter(key);
         match (self.adopt_key(key, record, options).await, untrimmed) {
             (Err(LockError::Lost { reason: LostReason::TicketOver, .. }), Some(untrimmed)) => {
                 let over = LockError::Lost { key: key.clone(), reason: LostReason::TicketOver };

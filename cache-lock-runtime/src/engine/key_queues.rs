@@ -254,13 +254,18 @@ impl KeyQueues {
     }
 
     /// Whether a caller of this manager holds the lock.
-    pub(crate) fn holds(&self, key: &LockKey, kind: LockKind) -> bool {
+    pub(crate) fn holds(&self, key: &LockKey, kind: LockKind, record: &str) -> bool {
         let lane = match kind {
             LockKind::Exclusive => Lane::Exclusive,
             LockKind::Read => Lane::Read,
             LockKind::Permit => Lane::Permit,
         };
-        self.leases(key, lane).iter().any(|lease| lease.is_valid(Instant::now()))
+
+        // A lease stays valid here until a renewal finds that its record is gone.
+        let is_held = |lease: &Arc<Lease>| {
+            lease.is_valid(Instant::now()) && lease.owner.has_manager_in(record)
+        };
+        self.leases(key, lane).iter().any(is_held)
     }
 
     /// The last known reason why callers wait for an exclusive lock, if any do.

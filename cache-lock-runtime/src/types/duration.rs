@@ -11,7 +11,23 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
     }
 
-    humantime::parse_duration(&text.trim().to_lowercase()).map_err(|error| {
+    let normalized = text.trim().to_lowercase();
+    if overflows(&normalized) {
+        return Err(format!("{text:?} is too long for a duration"));
+    }
+
+    humantime::parse_duration(&normalized).map_err(|error| {
         format!("{text:?} is not a duration such as \"10s\" or \"250ms\": {error}")
     })
+}
+
+/// Adds up the terms, since humantime panics if their sum is exactly 2^64 seconds.
+fn overflows(text: &str) -> bool {
+    let characters = Vec::from_iter(text.chars());
+    let is_of_unit = |c: &char| c.is_ascii_alphabetic() || *c == 'µ';
+    let terms = characters.chunk_by(|one, next| !is_of_unit(one) || is_of_unit(next));
+    let mut durations =
+        terms.map_while(|term| humantime::parse_duration(&String::from_iter(term)).ok());
+
+    durations.try_fold(Duration::ZERO, Duration::checked_add).is_none()
 }

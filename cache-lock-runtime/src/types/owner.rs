@@ -459,6 +459,16 @@ impl OwnerToken {
         is_notifying(self.as_str())
     }
 
+    /// Whether a lock's record has any token of this token's manager. The in-memory store reports
+    /// each loss at once, so there it always has.
+    pub(crate) fn has_manager_in(&self, record: &str) -> bool {
+        let manager = self.written().and_then(|written| written.text.split(':').nth(1));
+
+        // The header of a record of shares may name a writer that only waits.
+        let holders = record.split_once(' ').map_or(record, |(_, shares)| shares);
+        manager.is_none_or(|manager| holders.split(':').any(|part| part == manager))
+    }
+
     /// Whether a retry needs a new token, because this one is silent although the manager no longer
     /// is.
     pub(crate) fn is_outdated(&self) -> bool {

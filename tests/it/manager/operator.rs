@@ -16,6 +16,7 @@ const WATCHED: LockOptions = PATIENT.expire(Duration::from_millis(600));
 on_each_store!(holder_is_found, callee_sees_that_its_lock_is_held, leader_is_followed);
 
 simulated! {
+    [redis]: holder_is_not_here_after_another_manager_has_taken_over;
     without_quorum: lock_is_taken_away_from_its_holder;
     each_store: leader_that_lost_its_lock_stands_again;
 }
@@ -122,4 +123,25 @@ async fn leader_that_lost_its_lock_stands_again(store: TestStore) {
     });
     led.await.expect("it leads again");
     assert_eq!(terms, 2);
+}
+
+async fn holder_is_not_here_after_another_manager_has_taken_over(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
+    let hold_each_kind = async |locks: &cache_lock::LockManager| {
+        let alone = locks.acquire("alone", &PATIENT).await.expect("free");
+        let read = locks.acquire_read("read", &PATIENT).await.expect("free");
+        (alone, read, locks.acquire_permit("permit", 2, &PATIENT).await.expect("free"))
+    };
+
+    let _stale = hold_each_kind(&here).await;
+    store.server().expect("it is one").cli(&["FLUSHALL"]);
+    let _current = hold_each_kind(&there).await;
+
+    for key in ["alone", "read", "permit"] {
+        for (locks, is_here) in [(&here, false), (&there, true)] {
+            let holder = locks.holder(key).await.expect("no failure").expect("it is held");
+            assert_eq!(holder.is_here, is_here, "{key}");
+        }
+    }
 }

@@ -5,6 +5,7 @@ mod blocked;
 mod ended_managers;
 mod ends;
 mod lending;
+mod nested;
 mod several;
 mod without_io;
 

@@ -51,6 +51,8 @@ async fn passwords_appear_nowhere() {
     assert_error_secret(&LockManager::connect(&url).await.expect_err("the server is dead"));
     server.restart(Data::Lose);
 
+    let sentinel = RedisServer::builder().sentinel_of(&server, 1).start();
+    let sentinel_url = sentinel.sentinel_url(&format!("redis://{address}/"));
     for url in [
         format!("redis://app:{PASSWORD}@{address}/"),
         format!("redis://app:{IN_URL}@{address}/x"),
@@ -60,6 +62,9 @@ async fn passwords_appear_nowhere() {
         format!("redis://app:{IN_URL}{address}"),
         format!("app:{IN_URL}@{address}"),
         format!("unix:///no/socket?pass={IN_URL}"),
+        format!("unix:///no/socket&pass={IN_URL}"),
+        format!("unix:///no/socket%3Fpass={IN_URL}"),
+        format!("{sentinel_url};sentinelPassword={IN_URL}"),
         format!("unix:///no/socket?pass={IN_URL}&db=x"),
         format!("redis://{address}/?password={IN_URL}&protocol=x"),
     ] {
@@ -72,5 +77,21 @@ async fn passwords_appear_nowhere() {
     assert!(log.about(&key).iter().any(is_failure), "it is logged");
     for record in log.matching(|_| true) {
         assert_secret(&format!("{record:?}"));
+    }
+}
+
+#[cfg(feature = "tls")]
+#[test]
+fn tls_settings_without_tls_get_a_warning() {
+    let log = Log::record();
+    let server = RedisServer::builder().tls().start();
+    let config = cache_lock::TlsConfig::new().root_certificate_file(server.ca_certificate());
+    let this_thread = std::thread::current().id();
+    let is_warning =
+        |record: &Record| record.thread == this_thread && record.message().contains("clear text");
+
+    for (url, warnings) in [(server.tls_url(), 0), (server.url(), 1)] {
+        LockManager::builder().tls(config.clone()).connect_lazy(&url).expect("the URL is valid");
+        assert_eq!(log.matching(is_warning).len(), warnings, "{url}");
     }
 }

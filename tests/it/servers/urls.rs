@@ -147,3 +147,15 @@ async fn client_of_redis_rs_supplies_the_address_the_password_and_the_database()
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn sharded_server_of_a_quorum_gets_a_warning() {
+    let log = Log::record();
+    let servers = [(); 2].map(|()| RedisServer::start());
+    let [first, second] = servers.each_ref().map(|server| server.url_through(server.port()));
+
+    let builder = LockManager::builder().restart_wait(std::time::Duration::ZERO);
+    builder.connect_quorum([first + "?sharded=true", second]).await.expect("they run");
+
+    assert_eq!(servers.map(|server| log.count(server.port(), "`sharded`")), [1, 0]);
+}

@@ -5,17 +5,18 @@ use std::{
     task::{Context, Waker},
 };
 
-use cache_lock::{LockError, LockManager, LostReason};
+use cache_lock::{LockError, LockManager, LockTicket, LostReason};
 use test_support::{Data, RedisServer, eventually, wait_until};
 
 use crate::common::{
-    simulated::simulated,
+    simulated::{ms, simulated},
     store::{PATIENT, SHORT_LEASE, TestStore, loss, release},
     waiters::wait_until_idle,
 };
 
 simulated! {
     alone:
+        drain_waits_for_an_adoption,
         adopt_fails_if_polled_after_the_lease_expires;
 }
 
@@ -123,4 +124,25 @@ async fn ticket_of_other_store_is_invalid() {
             }
         }
     }
+}
+
+async fn manager_with_ticket(server: &RedisServer) -> (LockManager, LockTicket) {
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    let guard = locks.acquire("job", &PATIENT).await.expect("free");
+
+    (locks, guard.into_ticket().await.expect("it is held"))
+}
+
+async fn drain_waits_for_an_adoption() {
+    let server = RedisServer::start();
+    let (locks, ticket) = manager_with_ticket(&server).await;
+
+    let job = async {
+        let guard = locks.adopt(&ticket, &PATIENT).await.expect("it began before the drain");
+        tokio::time::sleep(ms(5000)).await;
+        assert!(!guard.is_lost());
+    };
+    let ((), interrupted) = tokio::join!(biased; job, locks.drain(ms(10_000)));
+
+    assert_eq!(interrupted, 0);
 }

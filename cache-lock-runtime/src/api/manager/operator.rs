@@ -64,11 +64,11 @@ impl LockManager {
         let key = key.into();
         let found = self.find(&key).await?;
 
-        Ok(found.map(|FoundRecord { process, label, remaining, kind, count, .. }| Holder {
+        Ok(found.map(|FoundRecord { process, label, remaining, kind, count, token }| Holder {
             process,
             label,
             remaining,
-            is_here: self.core.queues.holds(&key, kind),
+            is_here: self.core.queues.holds(&key, kind, &String::from_utf8_lossy(&token)),
             kind,
             count,
         }))

@@ -10,6 +10,7 @@ use super::{lookups::Lookups, settings::RedisSettings};
 use crate::{
     redis::wire::cluster::Announced,
     types::error::{BackendError, BackendErrorKind},
+    util::{log, warning},
 };
 
 #[derive(Clone)]
@@ -24,7 +25,6 @@ pub(crate) struct Address {
 
 impl Address {
     /// Reads the certificates, if the server uses TLS.
-    #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_variables))]
     pub(crate) fn new(
         info: ConnectionInfo,
         settings: &RedisSettings,
@@ -36,7 +36,7 @@ impl Address {
             return Err(BackendError::new(BackendErrorKind::Configuration, message));
         }
 
-        Ok(Self {
+        let mut address = Self {
             #[cfg(feature = "tls-no-provider")]
             tls: match info.addr() {
                 ConnectionAddr::TcpTls { .. } => Some(Connector::new(settings.tls.as_ref())?),
@@ -45,7 +45,26 @@ impl Address {
             info,
             has_escapes: false,
             lookups: Lookups::default(),
-        })
+        };
+
+        // Such a host is never reached, and its lookup must not carry a password.
+        if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
+            address.info.addr()
+            && host.contains('=')
+        {
+            address = address.at(redacted(host), *port);
+        }
+
+        if settings.has_tls() && matches!(address.info.addr(), ConnectionAddr::Tcp(..)) {
+            log::warn!(
+                warning = warning::SUSPICIOUS_INPUT,
+                server = &*address.name(),
+                "the TLS settings are ignored, so all traffic and any password are sent in clear text; \
+                 start the URL with `rediss`"
+            );
+        }
+
+        Ok(address)
     }
 
     /// The same settings for another server.
@@ -143,7 +162,7 @@ impl Address {
             {
                 format!("[{host}]:{port}")
             }
-            _ => address.to_string(),
+            _ => redacted(&address.to_string()),
         };
 
         // A user without a password is not sent, and is probably a password whose colon was
@@ -155,5 +174,14 @@ impl Address {
             0 => format!("{scheme}://{user}{address}"),
             db => format!("{scheme}://{user}{address}/{db}"),
         }
+    }
+}
+
+/// Cuts a part of a URL off at its first `=`. After a damaged `?` or `&`, the following parameters
+/// end up in that part, and one of them may be a password.
+pub(crate) fn redacted(part: &str) -> String {
+    match part.split_once('=') {
+        Some((start, _)) => format!("{start}=.."),
+        None => part.to_owned(),
     }
 }

@@ -7,7 +7,10 @@
 
 use std::{
     iter,
-    sync::{Arc, OnceLock, Weak, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -36,6 +39,7 @@ pub(super) struct Replicas {
     queue: OnceLock<mpsc::UnboundedSender<Confirmation>>,
     /// Why the last confirmation failed, for callers that time out.
     failure: Arc<Mutex<Option<BackendError>>>,
+    is_suspect: Arc<AtomicBool>,
 }
 
 struct Confirmation {
@@ -61,7 +65,16 @@ type Confirmed = Result<Vec<Extended>, BackendError>;
 impl Replicas {
     /// `None` if no replica has to confirm anything.
     pub(super) fn new(number: u32) -> Option<Self> {
-        (number > 0).then(|| Self { queue: OnceLock::new(), failure: Arc::default() })
+        (number > 0).then(|| Self {
+            queue: OnceLock::new(),
+            failure: Arc::default(),
+            is_suspect: Arc::default(),
+        })
+    }
+
+    /// The link's connection has ended or gone silent, so the one for `WAIT` may be dead too.
+    pub(super) fn suspect_connection(&self) {
+        self.is_suspect.store(true, Relaxed);
     }
 
     /// Waits until enough replicas have the leases. Returns which of the leases the server has.
@@ -79,6 +92,7 @@ impl Replicas {
             let task = Confirmer {
                 server: Arc::clone(server),
                 open: None,
+                is_suspect: Arc::clone(&self.is_suspect),
                 backoff: ReconnectBackoff::new(),
             };
             driver.spawn_background(task.run(receiver, Arc::clone(&self.failure)));
@@ -134,6 +148,7 @@ struct Confirmer {
     server: Arc<Server>,
     /// The connection, and when it has to be replaced since its credentials expire.
     open: Option<(Session, Instant)>,
+    is_suspect: Arc<AtomicBool>,
     backoff: ReconnectBackoff,
 }
 
@@ -176,6 +191,15 @@ impl Confirmer {
 
     /// Uses the open connection, or a new one if that was closed meanwhile.
     async fn confirm(&mut self, leases: &Leases) -> Confirmed {
+        // The old connection stays if the server does not accept a new one soon.
+        let is_suspect = self.is_suspect.swap(false, Relaxed) && self.open.is_some();
+        if is_suspect
+            && let Ok(Ok(new)) =
+                timeout(self.server.settings.attempt / 2, connect(&self.server)).await
+        {
+            self.open = Some(new);
+        }
+
         let is_usable = |(session, until): &(Session, Instant)| {
             Instant::now() < *until && !self.server.has_moved(&session.address)
         };
@@ -187,9 +211,8 @@ impl Confirmer {
         }
 
         self.backoff.wait().await;
-        let session = self.server.connect().await?;
-        let until = session.renewal.map_or(Instant::FAR, |time| Instant::now() + time);
-        self.confirm_over((session, until), leases).await
+        let new = connect(&self.server).await?;
+        self.confirm_over(new, leases).await
     }
 
     async fn confirm_over(&mut self, mut open: (Session, Instant), leases: &Leases) -> Confirmed {
@@ -209,6 +232,13 @@ impl Confirmer {
         self.open = Some(open);
         Ok(confirmed)
     }
+}
+
+async fn connect(server: &Server) -> Result<(Session, Instant), BackendError> {
+    let session = server.connect().await?;
+    let until = session.renewal.map_or(Instant::FAR, |time| Instant::now() + time);
+
+    Ok((session, until))
 }
 
 /// Which of the scripts before a `WAIT` carry their text.

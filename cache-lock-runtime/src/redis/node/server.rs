@@ -65,8 +65,14 @@ pub(crate) trait Failover: Send + Sync {
 pub(crate) trait Admission: Send + Sync {
     fn check<'a>(&'a self, session: &'a mut Session, rights: Rights) -> Response<'a, ()>;
 
-    /// An admitted connection has ended.
+    /// An admitted connection has ended, or was set aside.
     fn closed(&self);
+
+    /// A connection that was set aside is in use again.
+    fn resumed(&self);
+
+    /// Whether the latest connection, admitted or not, has found another `run_id` than this one.
+    fn has_replaced(&self, run_id: &str) -> bool;
 }
 
 /// What a URL says about its server.
@@ -105,6 +111,8 @@ pub(crate) struct Session {
     pub(super) dialect: Dialect,
     /// The port has never replied, not even in this handshake.
     pub(super) is_untried: bool,
+    /// The server process, which only a quorum checks.
+    pub(crate) run_id: Option<String>,
     _open: OpenConnection,
 }
 
@@ -247,6 +255,14 @@ impl Server {
         self.endpoint.failover.as_ref().is_some_and(|failover| failover.has_moved(from))
     }
 
+    /// Whether the address of a quorum's server is known to lead to another process by now.
+    pub(super) fn has_replaced(&self, run_id: Option<&str>) -> bool {
+        self.admission
+            .as_ref()
+            .zip(run_id)
+            .is_some_and(|(admission, id)| admission.has_replaced(id))
+    }
+
     async fn connect_to_primary(&self) -> Result<Session, BackendError> {
         let Some(failover) = &self.endpoint.failover else {
             let mut session = self.connect_to(&self.endpoint.address).await?;
@@ -385,6 +401,7 @@ impl Server {
             cannot_publish: None,
             dialect,
             is_untried: dialect == Dialect::Minimal && !had_replied,
+            run_id: None,
             _open: OpenConnection {
                 count: Arc::clone(&self.connections),
                 _gauge: self.metrics.connection(),

@@ -34,10 +34,12 @@ struct Registered {
     run_id: Option<String>,
     /// When this manager first saw that ID.
     first_seen: Option<Instant>,
+    /// The ID that the last connection has found, even if that server cannot be in a quorum.
+    latest_run_id: Option<String>,
     /// The address has moved to a server that was running already, so its uptime says nothing.
     has_moved: bool,
     /// When the last connection ended. If the close was noticed late, a restart looks like a move,
-    /// which is the safe mistake.
+    /// which is the safe mistake. It is [`Instant::FAR`] while a stalled connection is in use again.
     ran_until: Option<Instant>,
     round_trip: Duration,
     is_waiting: bool,
@@ -51,8 +53,9 @@ impl Registered {
             return;
         }
 
-        let ran_beside_the_old =
-            self.ran_until.is_some_and(|last| uptime > (now - last).as_secs() as i64 + 1);
+        let ran_beside_the_old = self
+            .ran_until
+            .is_some_and(|last| now < last || uptime > (now - last).as_secs() as i64 + 1);
         self.has_moved = self.run_id.is_some() && (ran_beside_the_old || was_replica(info));
 
         self.run_id = Some(run_id);
@@ -125,6 +128,7 @@ impl Register {
         let mut servers = self.servers.lock();
         servers[server].is_waiting = false;
         servers[server].is_misnamed = false;
+        servers[server].latest_run_id = info.get("run_id");
 
         // Valkey has its own name for the field.
         let mode = info.get::<String>("redis_mode").or_else(|| info.get("server_mode"));
@@ -193,6 +197,14 @@ impl Admission for Entry {
         self.register.servers.lock()[self.server].ran_until = Some(Instant::now());
     }
 
+    fn resumed(&self) {
+        self.register.servers.lock()[self.server].ran_until = Some(Instant::FAR);
+    }
+
+    fn has_replaced(&self, run_id: &str) -> bool {
+        self.register.servers.lock()[self.server].latest_run_id.as_deref() != Some(run_id)
+    }
+
     fn check<'a>(&'a self, session: &'a mut Session, rights: Rights) -> Response<'a, ()> {
         Box::pin(async move {
             // An unfenced vote reads nothing, so it would succeed.
@@ -215,6 +227,7 @@ impl Admission for Entry {
 
             self.register.admit(self.server, &info)?;
             self.register.note_reply(self.server, sent_at);
+            session.run_id = info.get("run_id");
 
             let limit = info.get::<u64>("maxmemory").filter(|limit| *limit > 0);
             if limit.is_some() && info.get("used_memory") > limit {

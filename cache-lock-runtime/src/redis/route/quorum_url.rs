@@ -12,6 +12,7 @@ use crate::{
         duration::parse_duration,
         error::{BackendError, BackendErrorKind},
     },
+    util::{log, warning},
 };
 
 const DEFAULT_RESTART_WAIT: Duration = Duration::from_secs(10);
@@ -101,7 +102,16 @@ impl QuorumServers {
             _ if Query::of(url).get("restart_wait").is_some() => Err(invalid(
                 "`restart_wait` does not belong in the URL of one server; use `LockManagerBuilder::restart_wait`",
             )),
-            Parsed { endpoint, sentinels: None, seeds } if seeds.is_empty() => Ok(endpoint.address),
+            Parsed { endpoint, sentinels: None, seeds } if seeds.is_empty() => {
+                if Query::of(url).sharded() == Ok(Some(true)) {
+                    log::warn!(
+                        warning = warning::SUSPICIOUS_INPUT,
+                        server = &*endpoint.name,
+                        "a quorum ignores `sharded`; name each server directly, without a sharding proxy"
+                    );
+                }
+                Ok(endpoint.address)
+            }
             _ => Err(invalid(
                 "each URL of a quorum must name one independent server, without Sentinel or a cluster",
             )),

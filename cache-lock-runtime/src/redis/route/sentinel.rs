@@ -30,7 +30,7 @@ use self::reports::{
 use crate::{
     driver::Driver,
     redis::node::{
-        address::Address,
+        address::{Address, redacted},
         connection::Connection,
         failure::{self, describe, is_unknown_command},
         handshake::{self, Dialect, HandshakeError, Names},
@@ -111,7 +111,16 @@ impl Sentinels {
     /// The URL without a password.
     pub(super) fn name(&self) -> String {
         let first = self.sentinels.first().map(Address::name).unwrap_or_default();
-        format!("{}?sentinelServiceName={}", first.replacen("://", "-sentinel://", 1), self.service)
+        format!(
+            "{}?sentinelServiceName={}",
+            first.replacen("://", "-sentinel://", 1),
+            redacted(&self.service)
+        )
+    }
+
+    #[cfg(test)]
+    pub(crate) fn addresses(&self) -> &[Address] {
+        &self.sentinels
     }
 
     /// Waits until a sentinel names a primary, or until all have failed. Then it waits for a
@@ -400,6 +409,7 @@ impl Failover for Arc<Sentinels> {
 /// Describes a sentinel's error so that it cannot be mistaken for a server's.
 fn of_sentinel(error: RedisError, service: &str) -> BackendError {
     if error.detail().is_some_and(|detail| detail.starts_with("No such master")) {
+        let service = redacted(service);
         let message = format!(
             "the sentinels do not know the service `{service}`; set `sentinelServiceName` to the name in their `sentinel monitor`"
         );

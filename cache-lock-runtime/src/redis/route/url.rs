@@ -12,7 +12,11 @@ use super::{
 };
 use crate::{
     redis::{
-        node::{address::Address, server::Endpoint, settings::RedisSettings},
+        node::{
+            address::{Address, redacted},
+            server::Endpoint,
+            settings::RedisSettings,
+        },
         wire::cluster::Announced,
     },
     types::error::{BackendError, BackendErrorKind},
@@ -300,7 +304,7 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
         );
     }
 
-    (!host.is_empty()).then(|| (host.to_owned(), port))
+    (!host.is_empty()).then(|| (redacted(host), port))
 }
 
 /// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as
