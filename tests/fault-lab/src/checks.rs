@@ -33,31 +33,37 @@ use crate::{
 pub(crate) fn check(history: &History) -> Vec<Violation> {
     let mut found = Vec::new();
     let sections: Vec<&Section> = history.sections.iter().collect();
+
     check_sections(history, &sections, &mut found);
     check_updates(history, &mut found);
     check_escapes(history, &mut found);
+
     check_callers(history, &mut found);
     check_waits(history, &mut found);
     check_refusals(history, &mut found);
     check_leases(history, &mut found);
     check_hand_offs(history, &mut found);
     check_slow_runtimes(history, &mut found);
+
     check_flights(history, &mut found);
     check_combined_calls(history, &mut found);
     check_fleet_items(history, &mut found);
+
     check_first_tries(history, &mut found);
     check_strangers(history, &mut found);
     check_end(history, &mut found);
+
     found.sort_by_key(|violation| violation.at);
     found
 }
 
 /// Checks the sections that began after `since`, while the run is still in progress.
 pub(crate) fn check_since(history: &History, since: u64) -> Vec<Violation> {
-    let mut found = Vec::new();
     // The sections are sorted roughly by start time.
     let sections = history.sections.iter().rev().take_while(|section| section.begin >= since);
     let sections: Vec<_> = sections.filter(|section| section.closed).collect();
+
+    let mut found = Vec::new();
     check_sections(history, &sections, &mut found);
     check_updates(history, &mut found);
     check_escapes(history, &mut found);
@@ -67,14 +73,17 @@ pub(crate) fn check_since(history: &History, since: u64) -> Vec<Violation> {
 /// Checks what was left behind when the work had finished.
 fn check_end(history: &History, found: &mut Vec<Violation>) {
     let at = history.ended;
+
     for text in &history.left {
         // The description of a record begins with its key.
         let name = text.split(' ').next().unwrap_or_default();
         let mut keys = history.abandoned.iter().map(|ticket| ticket.key);
         let key = keys.find(|key| key.group == Group::Long && key.to_string() == name);
+
         let rule = if key.is_some() { Rule::TicketLeft } else { Rule::Left };
         found.push(Violation { rule, at, text: text.clone(), key });
     }
+
     for text in &history.stuck {
         found.push(Violation { rule: Rule::Stuck, at, text: text.clone(), key: None });
     }

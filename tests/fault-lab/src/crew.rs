@@ -51,6 +51,7 @@ impl Member {
     /// process.
     pub(crate) fn replace(&mut self) -> u32 {
         let killed = self.process.id();
+
         let mut assignment = self.assignment.clone();
         assignment.incarnation += 1;
         *self = Self::start(self.program.as_deref(), self.role, assignment);
@@ -76,11 +77,14 @@ pub(crate) struct Spinners {
 impl Spinners {
     pub(crate) fn start() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let start = |_| {
+
+        let mut processes = Vec::new();
+        for _ in 0..cores {
             let dir = TempDir::new("fault-lab");
-            (spawn(None, SPINNER, &[], &[], &dir), dir)
-        };
-        Self { _processes: (0..cores).map(start).collect() }
+            let process = spawn(None, SPINNER, &[], &[], &dir);
+            processes.push((process, dir));
+        }
+        Self { _processes: processes }
     }
 }
 
@@ -94,6 +98,7 @@ fn spawn(
     let this = || env::current_exe().expect("a program has a file");
     let mut command = Command::new(program.map_or_else(this, Path::to_owned));
     command.arg(role).args(arguments).envs(variables.iter().cloned());
+
     Process::spawn(command, dir.path())
 }
 

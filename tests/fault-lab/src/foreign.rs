@@ -37,23 +37,30 @@ pub(crate) fn work(assignment: Assignment) -> io::Result<()> {
         move |order| match order {
             Order::Finish => finish.store(true, Ordering::SeqCst),
             Order::Exit => {
-                let _ = exit.lock().map(|exit| exit.send(()));
+                if let Ok(exit) = exit.lock() {
+                    let _ = exit.send(());
+                }
             }
             _ => {}
         }
     })?;
+
     let url = assignment.url.clone().ok_or(io::ErrorKind::InvalidInput)?;
     let client = Client::open(url).map_err(io::Error::other)?;
-    let callers: Vec<_> = (0..CALLERS)
-        .map(|number| {
-            let (client, link) = (client.clone(), Arc::clone(&link));
-            let (assignment, finish) = (assignment.clone(), Arc::clone(&finish));
-            thread::spawn(move || call(&client, &link, &assignment, number, &finish))
-        })
-        .collect();
+
+    let mut callers = Vec::new();
+    for number in 0..CALLERS {
+        let client = client.clone();
+        let link = Arc::clone(&link);
+        let assignment = assignment.clone();
+        let finish = Arc::clone(&finish);
+        callers.push(thread::spawn(move || call(&client, &link, &assignment, number, &finish)));
+    }
+
     for caller in callers {
         caller.join().map_err(|_| io::Error::other("a caller has panicked"))?;
     }
+
     link.send(&Report::Idle { stats: Stats::default(), left: Vec::new() });
     let _ = exiting.recv();
     Ok(())
@@ -66,10 +73,12 @@ fn call(
     number: u64,
     finish: &AtomicBool,
 ) {
-    let mut random = ChaCha8Rng::seed_from_u64(assignment.seed);
-    random.set_stream(
-        u64::from(assignment.process) << 40 | u64::from(assignment.incarnation) << 16 | number,
-    );
+    let Assignment { seed, process, incarnation, .. } = *assignment;
+    let stream = u64::from(process) << 40 | u64::from(incarnation) << 16 | number;
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    random.set_stream(stream);
+
+    let prefix = assignment.work.setup.prefix();
     let mut connection = None;
     while !finish.load(Ordering::SeqCst) {
         let key = if number == 0 {
@@ -77,12 +86,12 @@ fn call(
         } else {
             Key { group: Group::Hot, number: random.random_range(0..assignment.work.hot) }
         };
-        if lock(client, &mut connection, link, (assignment.work.setup.prefix(), key), &mut random)
-            .is_err()
-        {
+
+        if lock(client, &mut connection, link, prefix, key, &mut random).is_err() {
             connection = None;
             sleep(Duration::from_millis(50));
         }
+
         let pause = if number == 0 { 1 } else { random.random_range(1..8) };
         sleep(Duration::from_millis(pause));
     }
@@ -92,7 +101,8 @@ fn lock(
     client: &Client,
     kept: &mut Option<Connection>,
     link: &Arc<Link>,
-    (prefix, key): (&str, Key),
+    prefix: &str,
+    key: Key,
     random: &mut ChaCha8Rng,
 ) -> RedisResult<()> {
     let connection = match kept {
@@ -104,8 +114,10 @@ fn lock(
             connection
         }
     };
+
     let token = format!("foreign:{}:{:016x}", std::process::id(), random.random::<u64>());
-    let (name, called) = (format!("{prefix}{key}"), clock::now());
+    let name = format!("{prefix}{key}");
+    let called = clock::now();
     let taken: Option<String> = redis::cmd("SET")
         .arg(&name)
         .arg(&token)
@@ -121,6 +133,18 @@ fn lock(
         }
         return Ok(());
     }
+
+    section(link, key, called, random);
+
+    redis::Script::new(RELEASE).key(&name).arg(&token).invoke::<i64>(connection)?;
+    if key.group == Group::Slow {
+        // Without a pause, this process would acquire the lock again before all others.
+        sleep(Duration::from_secs(1));
+    }
+    Ok(())
+}
+
+fn section(link: &Arc<Link>, key: Key, called: u64, random: &mut ChaCha8Rng) {
     let (mut running, response) = link.begin(Begun {
         kind: Kind::Foreign,
         key,
@@ -133,15 +157,9 @@ fn lock(
         expire: millis(LEASE),
         is_renewed: false,
     });
+
     if let Some(read) = Running::read(response.blocking_recv()) {
         sleep(Duration::from_millis(random.random_range(0..5)));
         let _ = running.write(read, 0).blocking_recv();
     }
-    drop(running);
-    redis::Script::new(RELEASE).key(&name).arg(&token).invoke::<i64>(connection)?;
-    if key.group == Group::Slow {
-        // Without a pause, this process would acquire the lock again before all others.
-        sleep(Duration::from_secs(1));
-    }
-    Ok(())
 }

@@ -72,6 +72,7 @@ impl History {
     pub(crate) fn successions(&self) -> Vec<[&Section; 2]> {
         let mut sections: Vec<_> = self.sections.iter().collect();
         sections.sort_by_key(|section| (section.key, section.begin));
+
         let pairs = sections.windows(2).map(|pair| [pair[0], pair[1]]);
         pairs.filter(|[earlier, next]| earlier.key == next.key).collect()
     }

@@ -16,7 +16,7 @@ use crate::{
     history::{History, Landed, Refused, Section},
     key::Group,
     registers::{Registers, Update},
-    wire::{self, Order, Report, Value},
+    wire::{self, Begun, Order, Report, Value},
 };
 
 /// Collects the state of a run in progress.
@@ -67,9 +67,10 @@ impl Judge {
         {
             let mut state = shared.state();
             state.history.began = clock::now();
-            state.history.wall = clock::wall_micros()
-                - i64::try_from(state.history.began / 1_000).unwrap_or(i64::MAX);
+            let began_micros = i64::try_from(state.history.began / 1_000).unwrap_or(i64::MAX);
+            state.history.wall = clock::wall_micros() - began_micros;
         }
+
         thread::spawn({
             let shared = Arc::clone(&shared);
             move || {
@@ -79,6 +80,7 @@ impl Judge {
                 }
             }
         });
+
         Self { shared }
     }
 
@@ -91,6 +93,7 @@ impl Judge {
     pub(crate) fn send_order(&self, process: Option<u16>, order: &Order) {
         let mut state = self.shared.state();
         state.exiting |= *order == Order::Exit;
+
         let recipients =
             state.links.iter().filter(|(other, _)| process.is_none_or(|one| one == **other));
         for (_, link) in recipients {
@@ -122,6 +125,7 @@ impl Judge {
             let step_of = |process| state.links.get(process).and_then(|link| link.step);
             processes.iter().filter(|process| step_of(process) != Some(step)).copied().collect()
         };
+
         self.wait(timeout, |state| late(state).is_empty());
         late(&self.shared.state())
     }
@@ -129,6 +133,7 @@ impl Judge {
     /// Waits until the processes have finished all work. Returns the names of those that have not.
     pub(crate) fn wait_until_idle(&self, timeout: Duration) -> Vec<String> {
         self.wait(timeout, |state| state.links.values().all(|link| link.idle));
+
         let state = self.shared.state();
         let busy = state.links.iter().filter(|(_, link)| !link.idle);
         busy.map(|(process, _)| format!("process {process} does not finish its work")).collect()
@@ -149,11 +154,13 @@ impl Judge {
     fn wait(&self, timeout: Duration, done: impl Fn(&State) -> bool) -> bool {
         let until = Instant::now() + timeout;
         let mut state = self.shared.state();
+
         while !done(&state) {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return false;
             }
+
             let waited = self.shared.changed.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
@@ -164,6 +171,7 @@ impl Judge {
     pub(crate) fn finish(self) -> History {
         let mut history = mem::take(&mut self.shared.state().history);
         history.ended = clock::now();
+
         for section in &mut history.sections {
             section.closed = true;
         }
@@ -182,10 +190,12 @@ impl Shared {
         let Ok(Report::Hello { process, incarnation, pid }) = wire::receive(&mut stream) else {
             return;
         };
+
         let Ok(responses) = writer.try_clone() else { return };
         let link = Link { incarnation, idle: false, step: None, writer };
         self.state().links.insert(process, link);
         self.changed.notify_all();
+
         let mut reader = Reader { process, incarnation, open: HashMap::new() };
         while let Ok(report) = wire::receive(&mut stream) {
             let response = reader.take(report, &mut self.state());
@@ -197,8 +207,15 @@ impl Shared {
                 continue;
             }
         }
+
+        self.disconnect(reader, pid);
+    }
+
+    fn disconnect(&self, reader: Reader, pid: u32) {
+        let Reader { process, incarnation, open } = reader;
         let mut state = self.state();
-        for section in reader.open.into_values() {
+
+        for section in open.into_values() {
             state.history.sections[section].closed = true;
         }
         if state.links.get(&process).is_some_and(|link| link.incarnation == incarnation) {
@@ -207,61 +224,70 @@ impl Shared {
         if !state.exiting {
             state.dead.insert(pid);
         }
+
         self.changed.notify_all();
     }
 }
 
 impl Reader {
+    fn open_section(&mut self, section: u64, begun: Begun, history: &mut History) {
+        let Self { process, incarnation, .. } = *self;
+        if begun.key.group == Group::Flight {
+            let value =
+                Value { key: begun.key, process, incarnation, section, computed: 0, ttl: 0 };
+            history.computed.insert(value);
+        }
+
+        self.open.insert(section, history.sections.len());
+        history.sections.push(Section {
+            process,
+            incarnation,
+            begun,
+            end: None,
+            lost: false,
+            closed: false,
+        });
+    }
+
     fn take(&mut self, report: Report, state: &mut State) -> Option<Order> {
         let State { history, registers, links, .. } = state;
+
         match report {
             Report::Hello { .. } => None,
             Report::Begin { section, begun } => {
-                let (key, token) = (begun.key, begun.token);
-                if key.group == Group::Flight {
-                    let (process, incarnation) = (self.process, self.incarnation);
-                    let (computed, ttl) = (0, 0);
-                    history.computed.insert(Value {
-                        key,
-                        process,
-                        incarnation,
-                        section,
-                        computed,
-                        ttl,
-                    });
-                }
-                self.open.insert(section, history.sections.len());
-                history.sections.push(Section {
-                    process: self.process,
-                    incarnation: self.incarnation,
-                    begun,
-                    end: None,
-                    lost: false,
-                    closed: false,
-                });
+                let Begun { key, token, .. } = begun;
+                self.open_section(section, begun, history);
+
                 let (fenced, unfenced) = registers.read(key, token);
                 Some(Order::Registers { section, fenced, unfenced })
             }
             Report::Claim { section, valid_until } => {
-                let open = &mut history.sections[*self.open.get(&section)?];
-                open.claim(valid_until);
+                let index = *self.open.get(&section)?;
+                history.sections[index].claim(valid_until);
                 None
             }
             Report::Write { section, valid_until, fenced, unfenced } => {
                 let index = *self.open.get(&section)?;
                 let open = &mut history.sections[index];
                 open.claim(valid_until);
-                let (key, token, at) = (open.key, open.token, clock::now());
+
+                let Begun { key, token, .. } = open.begun;
+                let at = clock::now();
                 let late = at >= open.valid_until;
                 let update = Update { section: index, token, fenced, unfenced, late, at };
+
                 let lost = registers.write(key, &update, &mut history.registers);
                 history.lost_updates.extend(lost);
                 Some(Order::Written { section })
             }
             Report::End { section, at, valid_until, lost } => {
-                let open = &mut history.sections[self.open.remove(&section)?];
+                let index = self.open.remove(&section)?;
+                let open = &mut history.sections[index];
+
                 open.claim(valid_until);
-                (open.end, open.lost, open.closed) = (Some(at), lost, true);
+                open.end = Some(at);
+                open.lost = lost;
+                open.closed = true;
                 None
             }
             Report::Refused { key, called, returned, bound, reason } => {
@@ -304,10 +330,11 @@ impl Reader {
             }
             Report::Idle { stats, left } => {
                 history.stats.add(&stats);
+
                 let process = self.process;
-                history
-                    .left
-                    .extend(left.into_iter().map(|left| format!("process {process}: {left}")));
+                let left = left.into_iter().map(|left| format!("process {process}: {left}"));
+                history.left.extend(left);
+
                 if let Some(link) = links.get_mut(&process) {
                     link.idle = true;
                 }

@@ -74,60 +74,38 @@ pub(crate) fn run(
     other: Option<&Path>,
 ) -> Outcome {
     let dir = TempDir::new("fault-lab");
-    let socket = dir.join("judge");
-    let work = &schedule.work;
-    let processes = if store.in_process { 1 } else { work.processes };
-    let foreigners = if store.has_foreigners { work.foreigners } else { 0 };
-    let backend = (store.start)(processes + foreigners, work.setup);
-    let clocks: Vec<_> =
-        iter::repeat_with(JumpingClock::new).take(usize::from(processes)).flatten().collect();
-    if clocks.is_empty() {
-        test_support::leave_out("clock jumps need Linux and a C compiler");
-    }
-    let judge = Judge::listen(&socket);
-    let crew = (0..processes + foreigners).map(|process| {
-        let foreign = process >= processes;
-        let same_commit = !schedule.runs_other_commit(process);
-        let assignment = Assignment {
-            socket: socket.display().to_string(),
-            process,
-            incarnation: 0,
-            seed: schedule.seed,
-            store: schedule.store.clone(),
-            url: backend.url(process, foreign),
-            variables: clocks.get(usize::from(process)).map_or(Vec::new(), JumpingClock::variables),
-            work: if same_commit { work.clone() } else { work.for_other_commit() },
-            same_commit,
-        };
-        let program = other.filter(|_| !same_commit);
-        Member::start(program, if foreign { FOREIGN } else { WORKER }, assignment)
-    });
-    let crew: Vec<_> = crew.collect();
-    let connected = judge.wait_for_links(crew.len(), START);
-    assert!(connected, "the processes did not start:\n{}", crew[0].log());
-    let mut lab = Lab {
-        schedule,
-        store,
-        judge,
-        backend,
-        crew,
-        clocks,
-        killed: HashSet::new(),
-        spinners: HashMap::new(),
-        begun: HashMap::new(),
-        bar: bar(schedule),
-    };
+    let mut lab = Lab::start(schedule, store, other, &dir.join("judge"));
     let early = lab.execute();
     let history = History { is_quorum: store.is_quorum(), ..lab.end(early) };
+
     let mut violations = checks::check(&history);
     if !early {
-        violations.extend(checks::check_recovery(&history, processes));
+        violations.extend(checks::check_recovery(&history, workers(schedule, store)));
         violations.extend(checks::check_shares(&history, schedule));
     }
+
     let changes_topology = store.kinds.contains(&Kind::Topology);
     let run = Run { schedule, in_process: store.in_process, changes_topology, is_complete: !early };
     let coverage = checks::coverage(&history, run);
     Outcome { history, violations, coverage }
+}
+
+/// The number of processes that lock with the library.
+fn workers(schedule: &Schedule, store: &StoreEntry) -> u16 {
+    if store.in_process { 1 } else { schedule.work.processes }
+}
+
+/// The beginning and the end of each fault, sorted by time.
+fn events(schedule: &Schedule) -> Vec<(u64, Event)> {
+    let mut events = Vec::new();
+    for (index, planned) in schedule.faults.iter().enumerate() {
+        events.push((planned.at, Event::Begin(index)));
+        events.push((planned.end(), Event::End(index)));
+    }
+
+    // The sort is stable, so a fault of zero length begins before it ends.
+    events.sort_by_key(|(at, _)| *at);
+    events
 }
 
 fn bar(schedule: &Schedule) -> ProgressBar {
@@ -137,21 +115,74 @@ fn bar(schedule: &Schedule) -> ProgressBar {
     bar
 }
 
-impl Lab<'_> {
+impl<'a> Lab<'a> {
+    /// Starts the servers and the processes, and waits until the processes have connected.
+    fn start(
+        schedule: &'a Schedule,
+        store: &'static StoreEntry,
+        other: Option<&Path>,
+        socket: &Path,
+    ) -> Self {
+        let work = &schedule.work;
+        let processes = workers(schedule, store);
+        let foreigners = if store.has_foreigners { work.foreigners } else { 0 };
+        let backend = (store.start)(processes + foreigners, work.setup);
+
+        let clocks: Vec<_> =
+            iter::repeat_with(JumpingClock::new).take(usize::from(processes)).flatten().collect();
+        if clocks.is_empty() {
+            test_support::leave_out("clock jumps need Linux and a C compiler");
+        }
+
+        let judge = Judge::listen(socket);
+        let mut crew = Vec::new();
+        for process in 0..processes + foreigners {
+            let foreign = process >= processes;
+            let same_commit = !schedule.runs_other_commit(process);
+            let clock = clocks.get(usize::from(process));
+            let assignment = Assignment {
+                socket: socket.display().to_string(),
+                process,
+                incarnation: 0,
+                seed: schedule.seed,
+                store: schedule.store.clone(),
+                url: backend.url(process, foreign),
+                variables: clock.map_or(Vec::new(), JumpingClock::variables),
+                work: if same_commit { work.clone() } else { work.for_other_commit() },
+                same_commit,
+            };
+
+            let program = other.filter(|_| !same_commit);
+            let role = if foreign { FOREIGN } else { WORKER };
+            crew.push(Member::start(program, role, assignment));
+        }
+
+        let connected = judge.wait_for_links(crew.len(), START);
+        assert!(connected, "the processes did not start:\n{}", crew[0].log());
+
+        Self {
+            schedule,
+            store,
+            judge,
+            backend,
+            crew,
+            clocks,
+            killed: HashSet::new(),
+            spinners: HashMap::new(),
+            begun: HashMap::new(),
+            bar: bar(schedule),
+        }
+    }
+
     /// Executes the schedule. Returns true if a violation stopped the run.
     fn execute(&mut self) -> bool {
-        let mut events: Vec<(u64, Event)> = Vec::new();
-        for (index, planned) in self.schedule.faults.iter().enumerate() {
-            events.push((planned.at, Event::Begin(index)));
-            events.push((planned.end(), Event::End(index)));
-        }
-        // The sort is stable, so a fault of zero length begins before it ends.
-        events.sort_by_key(|(at, _)| *at);
+        let mut events = events(self.schedule).into_iter().peekable();
+        let mut length = Duration::from_millis(self.schedule.length);
+
         let mut began = Instant::now();
         self.judge.with(|history| history.began = clock::now());
         let mut looked = Instant::now();
-        let mut events = events.into_iter().peekable();
-        let mut length = Duration::from_millis(self.schedule.length);
+
         while events.peek().is_some() || began.elapsed() < length {
             while let Some((_, event)) =
                 events.next_if(|(at, _)| Duration::from_millis(*at) <= began.elapsed())
@@ -162,12 +193,14 @@ impl Lab<'_> {
                     Event::End(index) => self.end_fault(index),
                 }
                 began += due.elapsed().saturating_sub(LONGEST);
+
                 if events.peek().is_none() {
                     self.heal();
                     // On a busy machine faults may come late.
                     length = length.max(began.elapsed() + Duration::from_millis(TAIL));
                 }
             }
+
             if looked.elapsed() >= LOOK {
                 looked = Instant::now();
                 if self.look(began.elapsed().as_millis() as u64) {
@@ -175,10 +208,12 @@ impl Lab<'_> {
                     return true;
                 }
             }
+
             let next = events.peek().map_or(u64::MAX, |(at, _)| *at);
             let pause = next.saturating_sub(began.elapsed().as_millis() as u64).min(100);
             sleep(Duration::from_millis(pause));
         }
+
         self.bar.finish_and_clear();
         false
     }
@@ -189,6 +224,7 @@ impl Lab<'_> {
             let found = checks::check_since(history, since);
             (history.sections.len(), history.faults.len(), !found.is_empty())
         });
+
         self.bar.set_position(elapsed);
         self.bar.set_message(format!("{sections} sections, {faults} faults"));
         found
@@ -206,16 +242,19 @@ impl Lab<'_> {
         {
             *process %= self.crew.len() as u16;
         }
+
         if let Fault::Slow { process, .. } = &mut planned.fault {
             // A worker of another commit does not know this fault.
             *process -= u16::from(self.schedule.runs_other_commit(*process));
         }
+
         if let Fault::ScaleIn(change) | Fault::ReplacePrimary(change) = &mut planned.fault
             && self.schedule.beside.is_some()
         {
             // The releases up to c7af817 lock on any server that they find at a node's address.
             change.successor = Successor::Nobody;
         }
+
         planned
     }
 
@@ -223,6 +262,7 @@ impl Lab<'_> {
         let planned = self.planned(index);
         let from = clock::now();
         self.begun.insert(index, from);
+
         match planned.fault {
             Fault::Kill { process } => self.kill(process),
             Fault::Stop { process } => self.member(process).signal("STOP"),
@@ -261,13 +301,16 @@ impl Lab<'_> {
             Fault::Stop { process } => self.member(process).signal("CONT"),
             Fault::Spin => drop(self.spinners.remove(&index)),
             Fault::ProcessClock { process, .. } => {
-                self.clock(process).map(|clock| clock.set(0));
+                if let Some(clock) = self.clock(process) {
+                    clock.set(0);
+                }
             }
             _ => {
                 let loss = self.backend.end(fault);
                 self.lose(loss);
             }
         }
+
         let until = clock::now();
         let from = self.begun.remove(&index).unwrap_or(until);
         self.judge.with(|history| {
@@ -297,8 +340,10 @@ impl Lab<'_> {
         let index = usize::from(process);
         self.killed.insert(self.crew[index].id());
         self.crew[index].replace();
+
         let incarnation = self.crew[index].incarnation();
         self.judge.wait_for(process, incarnation, START);
+
         if self.store.in_process {
             // The memory store is lost with its process.
             self.lose(Some(Loss { from, until: clock::now() }));
@@ -311,6 +356,7 @@ impl Lab<'_> {
         for member in &self.crew {
             member.signal("CONT");
         }
+
         let loss = self.backend.heal();
         self.lose(loss);
     }
@@ -319,20 +365,26 @@ impl Lab<'_> {
         if early {
             // Active faults must be in the history, since they excuse slow callers.
             let open: Vec<_> = self.begun.keys().copied().collect();
-            open.into_iter().for_each(|index| self.end_fault(index));
+            for index in open {
+                self.end_fault(index);
+            }
             self.heal();
         }
+
         self.judge.send_order(None, &Order::Finish);
         let mut stuck = self.judge.wait_until_idle(END);
+
         let dead = self.judge.dead();
         for process in crew::unexpected(&dead, &self.killed) {
             let member = self.crew.iter().find(|member| member.id() == process);
             let log = member.map_or(String::new(), Member::log);
             stuck.push(format!("process number {process} died: {log}"));
         }
+
         let left = self.backend.left(&self.killed);
         self.judge.send_order(None, &Order::Exit);
         stuck.extend(self.judge.wait_until_gone(END));
+
         let mut history = self.judge.finish();
         history.strangers = self.backend.strangers();
         history.left.extend(left);

@@ -58,26 +58,31 @@ impl Link {
             waiting: Mutex::default(),
             next: AtomicU64::new(0),
         });
+
         let Assignment { process, incarnation, .. } = *assignment;
         link.send(&Report::Hello { process, incarnation, pid: process::id() });
-        thread::spawn({
-            let link = Arc::clone(&link);
-            move || {
-                let mut reader = BufReader::new(reader);
-                while let Ok(order) = wire::receive(&mut reader) {
-                    match order {
-                        Order::Registers { section, .. } | Order::Written { section } => {
-                            if let Some(response) = link.waiting().remove(&section) {
-                                let _ = response.send(order);
-                            }
-                        }
-                        other => on_order(other),
-                    }
-                }
-                process::exit(1);
-            }
+
+        let receiver = Arc::clone(&link);
+        thread::spawn(move || {
+            receiver.receive_orders(reader, &on_order);
+            process::exit(1);
         });
         Ok(link)
+    }
+
+    /// Returns when the judge disconnects.
+    fn receive_orders(&self, stream: UnixStream, on_order: &impl Fn(Order)) {
+        let mut reader = BufReader::new(stream);
+        while let Ok(order) = wire::receive(&mut reader) {
+            match order {
+                Order::Registers { section, .. } | Order::Written { section } => {
+                    if let Some(response) = self.waiting().remove(&section) {
+                        let _ = response.send(order);
+                    }
+                }
+                other => on_order(other),
+            }
+        }
     }
 
     /// Sends a report. Reports are written in the order of the calls, each before its call returns.
@@ -103,7 +108,9 @@ impl Link {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let valid_until = begun.valid_until;
         let response = self.request(id, &Report::Begin { section: id, begun });
-        (Running { link: Arc::clone(self), id, valid_until, lost: false }, response)
+
+        let running = Running { link: Arc::clone(self), id, valid_until, lost: false };
+        (running, response)
     }
 }
 
@@ -131,10 +138,11 @@ impl Running {
     /// releases the lock.
     pub(crate) fn write(&mut self, read: Read, valid_until: u64) -> oneshot::Receiver<Order> {
         self.valid_until = self.valid_until.max(valid_until);
+
         let Read { fenced, unfenced } = read;
         let valid_until = self.valid_until;
-        self.link
-            .request(self.id, &Report::Write { section: self.id, valid_until, fenced, unfenced })
+        let report = Report::Write { section: self.id, valid_until, fenced, unfenced };
+        self.link.request(self.id, &report)
     }
 
     pub(crate) fn lost(&mut self) {

@@ -58,9 +58,12 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
 
     let mut runs = Vec::new();
     for (schedule, store) in schedules(options)? {
-        let commit = schedule.beside.as_deref();
-        let other = commit.map(|commit| beside::build(commit, &options.output)).transpose()?;
+        let other = match &schedule.beside {
+            Some(commit) => Some(beside::build(commit, &options.output)?),
+            None => None,
+        };
         let other = other.as_deref();
+
         println!(
             "{}: seed {}, {} faults in {} s",
             schedule.store,
@@ -71,7 +74,7 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
         println!("{:?}", schedule.work.setup);
 
         let path = options.output.join(format!("{}.schedule.json", schedule.store));
-        fs::write(&path, serde_json::to_vec_pretty(&schedule)?)?;
+        write_schedule(&path, &schedule)?;
         println!("schedule: {}", path.display());
 
         let outcome = lab::run(&schedule, store, other);
@@ -99,10 +102,17 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
         let store = store::named(&schedule.store).ok_or("there is no such store")?;
         return Ok(vec![(schedule, store)]);
     }
+
     let seed = options.seed.unwrap_or_else(|| {
         let now = u64::try_from(clock::wall_micros()).unwrap_or(0);
         rand_chacha::ChaCha8Rng::seed_from_u64(now).next_u64() % SEEDS
     });
+    let stores = stores(options)?;
+    Ok(stores.into_iter().map(|store| (draw_schedule(options, store, seed), store)).collect())
+}
+
+/// The selected stores that support the other options.
+fn stores(options: &Options) -> Result<Vec<&'static StoreEntry>, Failure> {
     let wanted = STORES.iter().filter(|store| {
         options.stores.is_empty() || options.stores.iter().any(|name| name == store.name)
     });
@@ -110,40 +120,50 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
     // A store in memory has one process.
     let wanted = wanted.filter(|store| options.beside.is_none() || !store.in_process);
     let wanted: Vec<_> = wanted.filter(|store| suits_quorum || !store.is_quorum()).collect();
+
     if options.beside.is_some() && (wanted.is_empty() || options.processes < 2) {
         return Err("--beside needs a store on a server, and two processes or more".into());
     }
     if wanted.is_empty() {
         return Err("a quorum has no readers, permits, tickets or recorded flights".into());
     }
-    let schedules = wanted.into_iter().map(|store| {
-        let chosen = |kind: &Kind| options.faults.is_empty() || options.faults.contains(kind);
-        let kinds: Vec<_> = store.kinds.iter().copied().filter(chosen).collect();
-        let frame = Frame {
-            store: store.name,
-            length: (options.minutes * 60_000.0) as u64,
-            pause: options.pause,
-            processes: options.processes,
-            callers: options.callers,
-            foreigners: options.foreigners,
-            keys: options.keys,
-            sections: &options.sections,
-            kinds: &kinds,
-        };
-        let mut schedule =
-            Schedule { beside: options.beside.clone(), ..Schedule::draw(seed, &frame) };
-        let setup = &mut schedule.work.setup;
-        setup.round_trip = options.round_trip.unwrap_or(setup.round_trip);
-        // The workers of a release use no namespace.
-        setup.has_namespace &= options.beside.is_none();
-        setup.has_fair_callers &= !store.is_quorum();
-        (schedule, store)
-    });
-    Ok(schedules.collect())
+    Ok(wanted)
+}
+
+fn draw_schedule(options: &Options, store: &StoreEntry, seed: u64) -> Schedule {
+    let chosen = |kind: &Kind| options.faults.is_empty() || options.faults.contains(kind);
+    let kinds: Vec<_> = store.kinds.iter().copied().filter(chosen).collect();
+    let frame = Frame {
+        store: store.name,
+        length: (options.minutes * 60_000.0) as u64,
+        pause: options.pause,
+        processes: options.processes,
+        callers: options.callers,
+        foreigners: options.foreigners,
+        keys: options.keys,
+        sections: &options.sections,
+        kinds: &kinds,
+    };
+
+    let mut schedule = Schedule::draw(seed, &frame);
+    schedule.beside = options.beside.clone();
+
+    let setup = &mut schedule.work.setup;
+    setup.round_trip = options.round_trip.unwrap_or(setup.round_trip);
+    // The workers of a release use no namespace.
+    setup.has_namespace &= options.beside.is_none();
+    setup.has_fair_callers &= !store.is_quorum();
+    schedule
+}
+
+fn write_schedule(path: &Path, schedule: &Schedule) -> Result<(), Failure> {
+    let text = serde_json::to_vec_pretty(schedule)?;
+    Ok(fs::write(path, text)?)
 }
 
 fn print_outcome(output: &Path, schedule: &Schedule, outcome: &Outcome) -> Result<(), Failure> {
     print!("{}{}", table::table(schedule, outcome), table::violations(outcome));
+
     let path = output.join(format!("{}.svg", schedule.store));
     fs::write(&path, svg::timeline(schedule, outcome))?;
     println!("timeline: {}\n", path.display());
@@ -159,18 +179,18 @@ fn shrink(
 ) -> Result<(), Failure> {
     let rules: Vec<_> = outcome.violations.iter().map(|violation| violation.rule).collect();
     let path = output.join(format!("{}.shortest.json", schedule.store));
+
     let mut written = Ok(());
     let shortest = shrink::shrink(
         schedule,
         |candidate| lab::fails(candidate, store, other, &rules),
         |shorter| {
             println!("a schedule of {} faults still fails", shorter.faults.len());
-            written = serde_json::to_vec_pretty(shorter)
-                .map_err(Failure::from)
-                .and_then(|text| Ok(fs::write(&path, text)?));
+            written = write_schedule(&path, shorter);
         },
     );
     written?;
+
     println!("the shortest schedule that fails has {} faults:", shortest.faults.len());
     for planned in &shortest.faults {
         println!("  at {} ms for {} ms: {:?}", planned.at, planned.lasts, planned.fault);

@@ -43,10 +43,15 @@ impl Registers {
     /// if the fence is higher.
     pub(crate) fn read(&mut self, key: Key, token: Option<i64>) -> (Option<u64>, u64) {
         let register = self.0.entry(key).or_default();
-        let fenced = token.filter(|token| *token >= register.fence).map(|token| {
+
+        let mut fenced = None;
+        if let Some(token) = token
+            && token >= register.fence
+        {
             register.fence = token;
-            register.fenced.value
-        });
+            fenced = Some(register.fenced.value);
+        }
+
         (fenced, register.unfenced.value)
     }
 
@@ -59,12 +64,14 @@ impl Registers {
     ) -> Vec<LostUpdate> {
         let Update { section, token, fenced, unfenced, late, at } = *update;
         let register = self.0.entry(key).or_default();
+
         let mut lost = Vec::new();
         let mut overwrite = |fenced, overwritten: Option<(usize, bool)>| {
             if let Some((overwritten, _)) = overwritten {
                 lost.push(LostUpdate { fenced, writer: section, overwritten, at });
             }
         };
+
         if let (Some(token), Some(read)) = (token, fenced) {
             if token < register.fence {
                 counts.fenced_refusals += 1;
@@ -76,6 +83,7 @@ impl Registers {
                 register.fenced = Cell { value: read + 1, writer: Some((section, late)) };
             }
         }
+
         counts.unfenced_writes += 1;
         counts.late_writes += u64::from(late);
         if register.unfenced.value != unfenced {
@@ -87,6 +95,7 @@ impl Registers {
                 overwrite(false, register.unfenced.writer);
             }
         }
+
         // The new value differs from every value that an earlier section has read.
         let value = register.unfenced.value.max(unfenced) + 1;
         register.unfenced = Cell { value, writer: Some((section, late)) };
@@ -107,22 +116,29 @@ mod tests {
 
     #[test]
     fn lower_token_is_refused_and_its_unfenced_write_is_lost_or_excused() {
-        let (mut registers, mut counts) = (Registers::default(), RegisterCounts::default());
+        let mut registers = Registers::default();
+        let mut counts = RegisterCounts::default();
+
         let old = registers.read(KEY, Some(1));
         let new = registers.read(KEY, Some(2));
         assert!(registers.write(KEY, &update(1, 2, new, false), &mut counts).is_empty());
+
         let lost = registers.write(KEY, &update(0, 1, old, false), &mut counts);
         assert_eq!(lost.len(), 1);
         assert!(!lost[0].fenced && lost[0].writer == 0 && lost[0].overwritten == 1);
+
         assert!(registers.write(KEY, &update(0, 1, old, true), &mut counts).is_empty());
         assert_eq!((counts.fenced_writes, counts.fenced_refusals, counts.excused), (1, 2, 1));
     }
 
     #[test]
     fn same_token_twice_loses_a_fenced_update() {
-        let (mut registers, mut counts) = (Registers::default(), RegisterCounts::default());
+        let mut registers = Registers::default();
+        let mut counts = RegisterCounts::default();
+
         let reads = [registers.read(KEY, Some(1)), registers.read(KEY, Some(1))];
         assert!(registers.write(KEY, &update(0, 1, reads[0], true), &mut counts).is_empty());
+
         let lost = registers.write(KEY, &update(1, 1, reads[1], true), &mut counts);
         assert!(lost.iter().any(|lost| lost.fenced && lost.overwritten == 0));
     }

@@ -243,50 +243,10 @@ impl Schedule {
 
     pub(crate) fn draw(seed: u64, frame: &Frame<'_>) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        // Log-uniform distribution.
-        let drawn = 10_f64.powf(random.random_range(1.0..=5.0)) as u32;
-        let work = Work {
-            processes: frame.processes,
-            callers: frame.callers,
-            foreigners: frame.foreigners,
-            hot: random.random_range(1..=4),
-            // One key for every two slow callers.
-            slow: (u32::from(frame.processes) * u32::from(frame.callers) / 16).max(2),
-            many: frame.keys.unwrap_or(drawn),
-            long: 20_000,
-            flights: 20,
-            sections: frame.sections.to_vec(),
-            setup: draw_setup(seed),
-        };
+        let work = draw_work(seed, frame, &mut random);
+
         let last = frame.length.saturating_sub(TAIL);
-        let mut faults = Vec::new();
-        let is_random = |kind: &&Kind| !matches!(kind, Kind::Slow | Kind::Topology);
-        let kinds: Vec<_> = frame.kinds.iter().filter(is_random).collect();
-        let mut at = LEAD_IN;
-        loop {
-            // Exponential pauses, so any number of faults can overlap.
-            let pause = -random.random_range(f64::EPSILON..1.0).ln() * frame.pause as f64;
-            at += (pause as u64).max(1);
-            if at >= last {
-                break;
-            }
-            let next_round = LEAD_IN + ((at - LEAD_IN) / ROUND + 1) * ROUND;
-            let quiet = last.min(next_round - TAIL);
-            if at >= quiet {
-                at = next_round;
-                continue;
-            }
-            let Some(&kind) = kinds.choose(&mut random) else { break };
-            // The last third has no such faults: an empty server would hide leaked records, and a
-            // replica may bring back released ones.
-            if matches!(kind, Kind::RestartEmpty | Kind::Promote | Kind::FailOver)
-                && (at - LEAD_IN) * 3 > (last - LEAD_IN) * 2
-            {
-                continue;
-            }
-            let (fault, lasts) = draw_fault(*kind, frame.processes, &mut random);
-            faults.push(Planned { at, lasts: lasts.min(quiet - at), fault });
-        }
+        let mut faults = draw_faults(frame, last, &mut random);
         if frame.kinds.contains(&Kind::Slow) {
             add_slow_runtimes(&mut faults, last, frame.processes, &mut random);
         }
@@ -296,6 +256,7 @@ impl Schedule {
         if frame.kinds.contains(&Kind::Topology) {
             topology::add_changes(&mut faults, last, &mut random);
         }
+
         let store = frame.store.to_owned();
         Self { seed, store, length: frame.length, work, beside: None, faults }
     }
@@ -304,6 +265,62 @@ impl Schedule {
     pub(crate) fn last_end(&self) -> Option<u64> {
         self.faults.iter().map(Planned::end).max()
     }
+}
+
+fn draw_work(seed: u64, frame: &Frame<'_>, random: &mut ChaCha8Rng) -> Work {
+    // Log-uniform distribution.
+    let drawn = 10_f64.powf(random.random_range(1.0..=5.0)) as u32;
+
+    Work {
+        processes: frame.processes,
+        callers: frame.callers,
+        foreigners: frame.foreigners,
+        hot: random.random_range(1..=4),
+        // One key for every two slow callers.
+        slow: (u32::from(frame.processes) * u32::from(frame.callers) / 16).max(2),
+        many: frame.keys.unwrap_or(drawn),
+        long: 20_000,
+        flights: 20,
+        sections: frame.sections.to_vec(),
+        setup: draw_setup(seed),
+    }
+}
+
+/// Draws the faults that come at random times before `last`.
+fn draw_faults(frame: &Frame<'_>, last: u64, random: &mut ChaCha8Rng) -> Vec<Planned> {
+    let is_random = |kind: &&Kind| !matches!(kind, Kind::Slow | Kind::Topology);
+    let kinds: Vec<_> = frame.kinds.iter().filter(is_random).collect();
+
+    let mut faults = Vec::new();
+    let mut at = LEAD_IN;
+    loop {
+        // Exponential pauses, so any number of faults can overlap.
+        let pause = -random.random_range(f64::EPSILON..1.0).ln() * frame.pause as f64;
+        at += (pause as u64).max(1);
+        if at >= last {
+            break;
+        }
+
+        let next_round = LEAD_IN + ((at - LEAD_IN) / ROUND + 1) * ROUND;
+        let quiet = last.min(next_round - TAIL);
+        if at >= quiet {
+            at = next_round;
+            continue;
+        }
+
+        let Some(&kind) = kinds.choose(random) else { break };
+        // The last third has no such faults: an empty server would hide leaked records, and a
+        // replica may bring back released ones.
+        let loses_data = matches!(kind, Kind::RestartEmpty | Kind::Promote | Kind::FailOver);
+        if loses_data && (at - LEAD_IN) * 3 > (last - LEAD_IN) * 2 {
+            continue;
+        }
+
+        let (fault, lasts) = draw_fault(*kind, frame.processes, random);
+        faults.push(Planned { at, lasts: lasts.min(quiet - at), fault });
+    }
+
+    faults
 }
 
 /// It has a generator of its own, so that it does not change the faults of a seed.
@@ -328,14 +345,17 @@ fn add_slow_runtimes(
 ) {
     for other in faults.clone() {
         if other.lasts > 0 && random.random_bool(WITH_SLOW) {
-            faults.push(Planned { fault: draw_fault(Kind::Slow, processes, random).0, ..other });
+            let (fault, _) = draw_fault(Kind::Slow, processes, random);
+            faults.push(Planned { fault, ..other });
         }
     }
+
     for at in (LEAD_IN..last).step_by(CYCLE as usize).filter(|at| at + SLOW_ALONE <= last) {
         let (fault, lasts) = draw_fault(Kind::Slow, processes, random);
         clear(faults, at..at + lasts);
         faults.push(Planned { at, lasts, fault });
     }
+
     faults.sort_by_key(|planned| planned.at);
 }
 
@@ -354,6 +374,7 @@ fn jump(random: &mut ChaCha8Rng) -> i64 {
 fn draw_fault(kind: Kind, processes: u16, random: &mut ChaCha8Rng) -> (Fault, u64) {
     let process = random.random_range(0..processes);
     let short = random.random_range(50..=1_500);
+
     match kind {
         Kind::Kill => (Fault::Kill { process }, 0),
         // Leases last at most 1.5 s, apart from the one-minute ones.
@@ -429,6 +450,7 @@ mod tests {
             sections: &[],
             kinds: &kinds,
         };
+
         Schedule::draw(seed, &frame)
     }
 
@@ -436,6 +458,7 @@ mod tests {
     fn same_seed_draws_the_same_schedule() {
         assert_eq!(drawn(7), drawn(7));
         assert_ne!(drawn(7).faults, drawn(8).faults);
+
         // The result is pinned, so that the seed in an old report still gives the same schedule.
         let first = drawn_of(7, |kind| *kind != Kind::Slow).faults[0];
         assert_eq!(serde_json::to_string(&first).expect("it is plain"), FIRST);
@@ -448,6 +471,7 @@ mod tests {
     fn runtime_is_slow_once_alone_and_also_beside_other_faults() {
         let is_slow = |planned: &Planned| matches!(planned.fault, Fault::Slow { .. });
         let faults = drawn(7).faults;
+
         assert!(is_slow(&faults[0]) && faults[0].lasts == SLOW_ALONE);
         assert!(faults[1].at >= faults[0].end());
         assert!(faults[1..].iter().any(is_slow));
@@ -469,6 +493,7 @@ mod tests {
             assert!(schedule.faults.iter().all(|planned| planned.at >= LEAD_IN));
             assert!(schedule.last_end() <= Some(schedule.length - TAIL));
             assert!((10..=100_000).contains(&schedule.work.many));
+
             let mut pairs = schedule.faults.windows(2);
             assert!(pairs.any(|pair| pair[1].at < pair[0].end()), "some are at once");
         }

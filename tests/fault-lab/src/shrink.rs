@@ -11,15 +11,10 @@ pub(crate) fn shrink(
 ) -> Schedule {
     let mut shortest = schedule.clone();
     let mut parts = 2;
+
     while !shortest.faults.is_empty() {
         let size = shortest.faults.len().div_ceil(parts);
-        let smaller = (0..shortest.faults.len()).step_by(size).find_map(|from| {
-            let mut candidate = shortest.clone();
-            candidate.faults.drain(from..(from + size).min(candidate.faults.len()));
-            cut(&mut candidate);
-            fails(&candidate).then_some(candidate)
-        });
-        match smaller {
+        match without_one_part(&shortest, size, &mut fails) {
             Some(smaller) => {
                 shortest = smaller;
                 on_progress(&shortest);
@@ -29,7 +24,27 @@ pub(crate) fn shrink(
             None => parts = (parts * 2).min(shortest.faults.len()),
         }
     }
+
     shortest
+}
+
+/// Removes each part of `size` faults in turn, and returns the first schedule that still fails.
+fn without_one_part(
+    schedule: &Schedule,
+    size: usize,
+    fails: &mut impl FnMut(&Schedule) -> bool,
+) -> Option<Schedule> {
+    let count = schedule.faults.len();
+    for from in (0..count).step_by(size) {
+        let mut candidate = schedule.clone();
+        candidate.faults.drain(from..(from + size).min(count));
+        cut(&mut candidate);
+
+        if fails(&candidate) {
+            return Some(candidate);
+        }
+    }
+    None
 }
 
 /// Ends the run soon after its last fault.
@@ -48,6 +63,7 @@ mod tests {
 
     fn schedule(faults: u64) -> Schedule {
         let planned = |at| Planned { at: LEAD_IN + at, lasts: 1, fault: Fault::Spin };
+
         Schedule {
             beside: None,
             seed: 0,
@@ -81,7 +97,9 @@ mod tests {
             runs += 1;
             has(candidate, 17) && has(candidate, 83)
         };
+
         let shortest = shrink(&whole, fails, |_| {});
+
         assert_eq!(shortest.faults.len(), 2);
         assert!(has(&shortest, 17) && has(&shortest, 83));
         assert_eq!(shortest.length, LEAD_IN + 83 + 1 + TAIL);

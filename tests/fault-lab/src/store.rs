@@ -107,6 +107,7 @@ impl Managers {
         });
         let mut left: Vec<_> =
             busy.map(|in_hand| format!("a manager is not idle: {in_hand:?}")).collect();
+
         if let Some(store) = &self.memory
             && !store.is_empty()
         {
@@ -132,6 +133,7 @@ fn builder(assignment: &Assignment) -> LockManagerBuilder {
     if setup.has_namespace {
         builder = builder.namespace(setup.prefix());
     }
+
     // In a mixed fleet, earlier releases have to hand over to a label with delimiters in it, and
     // adopt its tickets.
     if setup.has_labels { builder.label("a+b=c, 0.1:2") } else { builder }

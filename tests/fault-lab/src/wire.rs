@@ -431,9 +431,11 @@ pub(crate) enum Order {
 pub(crate) fn send(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
     let mut bytes = vec![0; 4];
     serde_json::to_writer(&mut bytes, message)?;
+
     let length = u32::try_from(bytes.len() - 4).ok().filter(|length| *length <= LONGEST);
     let length = length.ok_or(io::ErrorKind::InvalidInput)?;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
+
     to.write_all(&bytes)
 }
 
@@ -444,6 +446,7 @@ pub(crate) fn receive<M: DeserializeOwned>(mut from: impl Read) -> io::Result<M>
     if length > LONGEST {
         return Err(io::ErrorKind::InvalidData.into());
     }
+
     let mut bytes = vec![0; length as usize];
     from.read_exact(&mut bytes)?;
     Ok(serde_json::from_slice(&bytes)?)
@@ -458,6 +461,7 @@ mod tests {
         let order = Order::Registers { section: 3, fenced: None, unfenced: 7 };
         let mut bytes = Vec::new();
         send(&mut bytes, &order).expect("it is short");
+
         assert_eq!(receive::<Order>(&bytes[..]).expect("it is whole"), order);
         assert!(receive::<Order>(&bytes[..bytes.len() - 1]).is_err(), "a part is no message");
         assert!(receive::<Order>(&u32::MAX.to_le_bytes()[..]).is_err());

@@ -16,6 +16,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use cache_lock::LockManager;
 use tokio::{
+    runtime::Handle,
     sync::{mpsc, watch},
     time::sleep,
 };
@@ -28,7 +29,7 @@ use self::{
 };
 use crate::{
     clock::{self, nanos},
-    key::{QUORUM_RELAYS, RELAYS},
+    key::{Key, QUORUM_RELAYS, RELAYS},
     link::Link,
     store::{self, Managers},
     wire::{Assignment, Order, Report, Stats},
@@ -44,15 +45,35 @@ const LAG_LOOK: Duration = Duration::from_millis(10);
 /// ten attempts.
 const CLEAN: Duration = Duration::from_secs(20);
 
+/// The channels through which the judge's orders reach the runtime.
+struct Orders {
+    stage: watch::Sender<Stage>,
+    stages: watch::Receiver<Stage>,
+    /// The key of each slow runtime, and the time until which it is slow.
+    own_keys: mpsc::UnboundedReceiver<(Key, u64)>,
+    idle_orders: mpsc::UnboundedReceiver<Order>,
+}
+
 pub(crate) fn work(assignment: Assignment) -> io::Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let (stage, mut stages) = watch::channel(Stage::Working);
-    let (handle, tasks) = (runtime.handle().clone(), Tasks::on(runtime.handle().clone()));
-    let (own_key, mut own_keys) = mpsc::unbounded_channel();
+    let tasks = Tasks::on(runtime.handle().clone());
+
+    let (link, orders) = open_link(&assignment, runtime.handle().clone(), tasks.clone())?;
+    runtime.block_on(run(assignment, link, tasks, orders))
+}
+
+fn open_link(
+    assignment: &Assignment,
+    handle: Handle,
+    tasks: Tasks,
+) -> io::Result<(Arc<Link>, Orders)> {
+    let (stage, stages) = watch::channel(Stage::Working);
+    let (own_key, own_keys) = mpsc::unbounded_channel();
     let (idle_order, idle_orders) = mpsc::unbounded_channel();
-    let (slowed, pause) = (tasks.clone(), stage.clone());
-    let link = Link::open(&assignment, move |order| match order {
+    let orders = Orders { stage: stage.clone(), stages, own_keys, idle_orders };
+
+    let link = Link::open(assignment, move |order| match order {
         Order::Block { millis } => {
             // One for each thread of the runtime.
             for _ in 0..2 {
@@ -60,7 +81,7 @@ pub(crate) fn work(assignment: Assignment) -> io::Result<()> {
             }
         }
         Order::Slow { millis, until, key } => {
-            slowed.slow_down(millis, until);
+            tasks.slow_down(millis, until);
             let _ = own_key.send((key, until));
         }
         Order::Idle { .. } | Order::Try { .. } => drop(idle_order.send(order)),
@@ -68,44 +89,62 @@ pub(crate) fn work(assignment: Assignment) -> io::Result<()> {
         Order::Exit => drop(stage.send(Stage::Exiting)),
         Order::Registers { .. } | Order::Written { .. } => {}
     })?;
-    runtime.block_on(async move {
-        let managers = Arc::new(connect(&assignment).await?);
-        let assignment = Arc::new(assignment);
-        tokio::spawn(report_lags(Arc::clone(&link)));
-        let caller = |locks| {
-            let (link, assignment) = (Arc::clone(&link), Arc::clone(&assignment));
-            Caller { locks, link, assignment, tasks: tasks.clone() }
+    Ok((link, orders))
+}
+
+async fn run(
+    assignment: Assignment,
+    link: Arc<Link>,
+    tasks: Tasks,
+    orders: Orders,
+) -> io::Result<()> {
+    let Orders { stage, mut stages, mut own_keys, idle_orders } = orders;
+    let managers = Arc::new(connect(&assignment).await?);
+    let assignment = Arc::new(assignment);
+    tokio::spawn(report_lags(Arc::clone(&link)));
+
+    let caller = |locks| Caller {
+        locks,
+        link: Arc::clone(&link),
+        assignment: Arc::clone(&assignment),
+        tasks: tasks.clone(),
+    };
+    let mut callers = Vec::new();
+    for (number, (locks, role)) in (0..).zip(roles(&assignment, &managers)) {
+        let call = caller(locks).call(number, role, stages.clone());
+        callers.push(tasks.spawn(call));
+    }
+
+    let idle_periods = IdlePeriods {
+        link: Arc::clone(&link),
+        assignment: Arc::clone(&assignment),
+        managers: Arc::clone(&managers),
+        stage,
+    };
+    callers.push(tokio::spawn(idle_periods.follow(idle_orders)));
+
+    loop {
+        let (key, until) = tokio::select! {
+            Some(own) = own_keys.recv() => own,
+            _ = stages.wait_for(|stage| *stage > Stage::Working) => break,
         };
-        let mut callers = Vec::new();
-        for (number, (locks, role)) in (0..).zip(roles(&assignment, &managers)) {
-            callers.push(tasks.spawn(caller(locks).call(number, role, stages.clone())));
+        for _ in 0..CROWD {
+            let call = caller(managers.of_caller(0)).lock_own(key, until);
+            callers.push(tasks.spawn(call));
         }
-        let idle_periods = IdlePeriods {
-            link: Arc::clone(&link),
-            assignment: Arc::clone(&assignment),
-            managers: Arc::clone(&managers),
-            stage: pause,
-        };
-        callers.push(tokio::spawn(idle_periods.follow(idle_orders)));
-        loop {
-            let (key, until) = tokio::select! {
-                Some(own) = own_keys.recv() => own,
-                _ = stages.wait_for(|stage| *stage > Stage::Working) => break,
-            };
-            let crowd = (0..CROWD).map(|_| caller(managers.of_caller(0)).lock_own(key, until));
-            callers.extend(crowd.map(|call| tasks.spawn(call)));
-        }
-        for caller in callers {
-            caller.await.map_err(io::Error::other)?;
-        }
-        let left = wait_until_clean(&managers, CLEAN).await;
-        link.send(&Report::Idle { stats: stats(&managers), left });
-        let _ = stages.wait_for(|stage| *stage == Stage::Exiting).await;
-        for locks in managers.all() {
-            locks.shutdown().await;
-        }
-        Ok(())
-    })
+    }
+
+    for caller in callers {
+        caller.await.map_err(io::Error::other)?;
+    }
+    let left = wait_until_clean(&managers, CLEAN).await;
+    link.send(&Report::Idle { stats: stats(&managers), left });
+
+    let _ = stages.wait_for(|stage| *stage == Stage::Exiting).await;
+    for locks in managers.all() {
+        locks.shutdown().await;
+    }
+    Ok(())
 }
 
 /// The callers of a process, each with its manager.
@@ -143,6 +182,7 @@ async fn report_lags(link: Arc<Link>) {
         let from = clock::now();
         sleep(LAG_LOOK).await;
         let until = clock::now();
+
         if until - from > nanos(LAG_LOOK + LAG) {
             link.send(&Report::Lag { from, until });
         }

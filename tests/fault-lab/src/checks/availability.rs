@@ -34,6 +34,7 @@ pub(super) fn check_refusals(history: &History, found: &mut Vec<Violation>) {
                 && section.called <= *returned
                 && section.gone_by().max(section.kept_until) + MARGIN >= *returned
         };
+
         let needed = if key.group == Group::Wide { key.group.permits() } else { 1 };
         let rivals = history.sections.iter().filter(explains).count();
         if rivals < needed {
@@ -55,6 +56,7 @@ pub(super) fn check_refusals(history: &History, found: &mut Vec<Violation>) {
 pub(super) fn calm_sections(history: &History) -> impl Iterator<Item = &Section> {
     history.sections.iter().filter(|section| {
         let Some(end) = section.end.filter(|_| section.is_renewed) else { return false };
+
         // The delays of any process stand for those of the server and the proxies, which report
         // none.
         let lag = || lag(history.lags.values().flatten(), end.saturating_sub(section.expire), end);
@@ -65,7 +67,8 @@ pub(super) fn calm_sections(history: &History) -> impl Iterator<Item = &Section>
 
 pub(super) fn check_leases(history: &History, found: &mut Vec<Violation>) {
     for section in calm_sections(history).filter(|section| section.lost) {
-        let (text, at) = (describe(history, section), section.end.unwrap_or_default());
+        let text = describe(history, section);
+        let at = section.end.unwrap_or_default();
         found.push(Violation { rule: Rule::LeaseLost, at, text, key: Some(section.key) });
     }
 }

@@ -56,11 +56,13 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
     let of_rule = |rule| {
         let samples = samples(rule, history, &successions, run);
         let needed = if rule == Rule::SlowHandOvers { HAND_OFFS } else { 1 };
+
         let is_void = history.is_quorum
             && matches!(rule, Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue);
         // In memory and on a quorum, the calls of a fleet form groups only within their process.
         let is_local = (history.is_quorum || run.in_process)
             && matches!(rule, Rule::ItemRanTwice | Rule::RefusedItemRan | Rule::WrongFleetResults);
+
         let status = if is_void || is_local {
             Status::NotApplicable
         } else if samples >= needed {
@@ -70,8 +72,10 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
         } else {
             Status::NotApplicable
         };
+
         Coverage { rule, samples, needed, status }
     };
+
     Rule::ALL.map(of_rule).to_vec()
 }
 
@@ -98,6 +102,7 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
         !history.losses.iter().any(|loss| is_excused(loss, section.begin, section.expire))
     };
     let have_tokens = |one: &Section, other: &Section| one.token.and(other.token).is_some();
+
     match rule {
         Rule::Overlap => pairs(&|earlier, next| has_waited(earlier, next) && counts(next)),
         Rule::EscapedBodyRan => history.escapes.len(),
@@ -119,7 +124,8 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
         // Had the waiter missed the release, it would have waited for long enough, and no fault
         // would have excused that.
         Rule::FreeLockMissed => pairs(&|earlier, next| {
-            let (free, late) = (earlier.gone_by(), earlier.gone_by() + LATENESS);
+            let free = earlier.gone_by();
+            let late = free + LATENESS;
             !matches!(next.key.group, Group::Long | Group::Pair)
                 && has_waited(earlier, next)
                 && late < next.bound.min(history.ended)
@@ -175,6 +181,7 @@ fn has_waited(earlier: &Section, next: &Section) -> bool {
 fn would_be_left(history: &History, ticket: &Abandoned) -> bool {
     let Abandoned { key, process, called } = *ticket;
     let mut kills = history.faults.iter().filter(|span| span.fault == Fault::Kill { process });
+
     key.group == Group::Long
         && called + millis(LONG_LEASE) > history.ended
         && called > history.last_loss() + millis(FURTHEST_JUMP.unsigned_abs() + 1_000)

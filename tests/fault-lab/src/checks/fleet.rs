@@ -10,17 +10,31 @@ use crate::{
 };
 
 pub(super) fn check_fleet_items(history: &History, found: &mut Vec<Violation>) {
+    let groups = check_groups(history, found);
+    check_calls(history, &groups, found);
+}
+
+/// Checks that no item has run twice. Returns the last group that has run each item.
+fn check_groups<'a>(
+    history: &'a History,
+    found: &mut Vec<Violation>,
+) -> HashMap<Id, &'a FleetGroup> {
     let mut groups: HashMap<Id, &FleetGroup> = HashMap::new();
     for group in &history.fleet_groups {
         for item in &group.items {
             if let Some(other) = groups.insert(*item, group) {
-                let (key, at) = (group.key, group.at);
+                let FleetGroup { key, at, .. } = *group;
                 let text =
                     format!("{key}: item {item} ran in groups {} and {}", other.id, group.id);
                 found.push(Violation { rule: Rule::ItemRanTwice, at, text, key: Some(key) });
             }
         }
     }
+
+    groups
+}
+
+fn check_calls(history: &History, groups: &HashMap<Id, &FleetGroup>, found: &mut Vec<Violation>) {
     for FleetCall { key, items, returned, ending, .. } in &history.fleet_calls {
         let runs = items.iter().filter_map(|item| Some((*item, *groups.get(item)?)));
         let (rule, text) = match ending {
@@ -39,6 +53,7 @@ pub(super) fn check_fleet_items(history: &History, found: &mut Vec<Violation>) {
             }
             Ending::Failed(_) => continue,
         };
+
         let text = format!("{key}: {text}");
         found.push(Violation { rule, at: *returned, text, key: Some(*key) });
     }

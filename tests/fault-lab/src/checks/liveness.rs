@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use super::rule::{Rule, Violation};
 use crate::{
     clock::millis,
-    history::{AFTERMATH, History, Section, Span},
+    history::{AFTERMATH, History, Refused, Section, Span},
     key::{Group, Key},
     schedule::{Fault, LEAD_IN, LONG_LEASE, SLOW_ALONE, Schedule},
-    wire::{Ending, Kind},
+    wire::{Ending, FleetCall, Kind},
 };
 
 /// How late a call may return on a busy machine, in addition to the time for which its process was
@@ -23,21 +23,48 @@ const RECOVERED: u64 = 10;
 /// factor.
 const SHARE: usize = 20;
 
-pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
-    let granted = history.sections.iter().map(|section| {
-        let is_fleet = section.kind == Kind::Fleet;
-        (section.process, section.key, section.called, section.begin, section.bound, is_fleet)
-    });
-    let refused = history.refused.iter().map(|refused| {
-        (refused.process, refused.key, refused.called, refused.returned, refused.bound, false)
-    });
-    let refused_in_fleet = history.fleet_calls.iter().filter_map(|call| {
+/// A call that has acquired its lock or was refused.
+struct Call {
+    process: u16,
+    key: Key,
+    called: u64,
+    returned: u64,
+    bound: u64,
+    is_fleet: bool,
+}
+
+impl Call {
+    fn granted(section: &Section) -> Self {
+        Self {
+            process: section.process,
+            key: section.key,
+            called: section.called,
+            returned: section.begin,
+            bound: section.bound,
+            is_fleet: section.kind == Kind::Fleet,
+        }
+    }
+
+    fn refused(refused: &Refused) -> Self {
+        let Refused { process, key, called, returned, bound, .. } = *refused;
+        Self { process, key, called, returned, bound, is_fleet: false }
+    }
+
+    fn refused_in_fleet(call: &FleetCall) -> Option<Self> {
         let Ending::Refused { bound, .. } = call.ending else { return None };
-        Some((call.items.first()?.process, call.key, call.called, call.returned, bound, true))
-    });
-    for (process, key, called, returned, bound, is_fleet) in
-        granted.chain(refused).chain(refused_in_fleet)
-    {
+        let FleetCall { key, called, returned, .. } = *call;
+        let process = call.items.first()?.process;
+        Some(Self { process, key, called, returned, bound, is_fleet: true })
+    }
+}
+
+pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
+    let granted = history.sections.iter().map(Call::granted);
+    let refused = history.refused.iter().map(Call::refused);
+    let refused_in_fleet = history.fleet_calls.iter().filter_map(Call::refused_in_fleet);
+    let calls = granted.chain(refused).chain(refused_in_fleet);
+
+    for Call { process, key, called, returned, bound, is_fleet } in calls {
         // A call that was posted to a group waits for its leader, which any fault may delay.
         if bound == 0
             || returned <= bound + LATENESS
@@ -45,18 +72,19 @@ pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
         {
             continue;
         }
+
         let slow = slow_runtimes(history).filter(|(slow, _)| *slow == process);
         let slow: Vec<_> = slow.map(|(_, span)| (span.from, span.until)).collect();
         let lags = history.lags.iter().filter(|(other, _)| is_fleet || **other == process);
         let lag = lag(lags.flat_map(|(_, lags)| lags).chain(&slow), called, returned);
+
         if returned > bound + LATENESS + lag {
             let text = format!(
                 "process {process}: a call for {key} should have returned within {} ms, but took {} ms",
                 (bound - called) / 1_000_000,
                 (returned - called) / 1_000_000
             );
-            let (rule, key) = (Rule::CallerLate, Some(key));
-            found.push(Violation { rule, at: returned, text, key });
+            found.push(Violation { rule: Rule::CallerLate, at: returned, text, key: Some(key) });
         }
     }
 }
@@ -72,27 +100,29 @@ pub(super) fn check_waits(history: &History, found: &mut Vec<Violation>) {
     for section in &history.sections {
         of_keys.entry(section.key).or_default().push(section);
     }
-    of_keys.values_mut().for_each(|of_key| of_key.sort_by_key(|section| section.begin));
+    for of_key in of_keys.values_mut() {
+        of_key.sort_by_key(|section| section.begin);
+    }
+
     let granted = history.sections.iter().filter(|section| section.bound > 0);
-    let granted =
-        granted.map(|section| (section.process, section.key, section.called, section.begin));
     let refused = history.refused.iter().filter(|refused| refused.reason == "contended");
-    let refused =
-        refused.map(|refused| (refused.process, refused.key, refused.called, refused.returned));
-    for (process, key, called, returned) in granted.chain(refused) {
+    let calls = granted.map(Call::granted).chain(refused.map(Call::refused));
+
+    for Call { process, key, called, returned, .. } in calls {
         // A killed process may have left a one-minute lease that the history does not show. One
         // lock of a pair is held while its caller waits for the other.
         if returned <= called + LATENESS || matches!(key.group, Group::Long | Group::Pair) {
             continue;
         }
+
         let of_key = of_keys.get(&key).map_or(&[][..], Vec::as_slice);
         // No lease is longer than `LONG_LEASE`.
         let first = of_key.partition_point(|section| section.begin + millis(LONG_LEASE) < called);
         let sections = of_key[first..].iter().map(|section| (section.begin, section.gone_by()));
+        let sections = sections.take_while(|(begin, _)| *begin < returned);
+
         let mut free = called;
-        for (until, gone_by) in
-            sections.take_while(|(begin, _)| *begin < returned).chain([(returned, 0)])
-        {
+        for (until, gone_by) in sections.chain([(returned, 0)]) {
             if is_missed(history, free, until) {
                 let text = format!(
                     "process {process}: a call for {key} waited {} ms, of which the lock was free for {} ms",
@@ -117,6 +147,7 @@ fn is_missed(history: &History, free: u64, until: u64) -> bool {
     if until <= free + LATENESS {
         return false;
     }
+
     let faults = history.faults.iter().filter(|span| span.from < until);
     let calm = faults.map(|span| span.until + AFTERMATH).max().unwrap_or(0).max(free);
     until > calm + LATENESS + lag(history.lags.values().flatten(), calm, until)
@@ -143,6 +174,7 @@ pub(super) fn check_slow_runtimes(history: &History, found: &mut Vec<Violation>)
     for (process, span) in undisturbed_slow_runtimes(history) {
         let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
         let begun = own.filter(|section| (span.from..span.until).contains(&section.begin)).count();
+
         if begun < PROGRESS {
             let text = format!(
                 "process {process} began {begun} sections in {} ms on a key that no other process wants",
@@ -157,6 +189,7 @@ pub(super) fn check_slow_runtimes(history: &History, found: &mut Vec<Violation>)
 /// Checks that throughput has recovered, measured from one second after the last fault.
 pub(crate) fn check_recovery(history: &History, lockers: u16) -> Vec<Violation> {
     let Some(last) = history.faults.iter().map(|span| span.until).max() else { return Vec::new() };
+
     let begun = |from: u64, until: u64, process: Option<u16>| {
         let begun = history.sections.iter().filter(|section| {
             // The steady callers would hide that all others are stuck.
@@ -166,14 +199,17 @@ pub(crate) fn check_recovery(history: &History, lockers: u16) -> Vec<Violation> 
         });
         begun.count() as u64
     };
+
     let second = millis(1_000);
     let lead_in = history.began + millis(LEAD_IN);
     let before = begun(lead_in - second, lead_in, None);
     let after = begun(last + second, last + 4 * second, None) / 3;
+
     let mut found = Vec::new();
     let mut violation = |text| {
         found.push(Violation { rule: Rule::NoRecovery, at: last + second, text, key: None });
     };
+
     if before == 0 || after * RECOVERED < before {
         violation(format!("{before} sections a second before the faults, {after} after them"));
     }
@@ -182,6 +218,7 @@ pub(crate) fn check_recovery(history: &History, lockers: u16) -> Vec<Violation> 
             violation(format!("process {process} began no section after the faults"));
         }
     }
+
     found
 }
 
@@ -201,6 +238,7 @@ pub(crate) fn shares(history: &History, schedule: &Schedule) -> [usize; 2] {
 pub(crate) fn check_shares(history: &History, schedule: &Schedule) -> Option<Violation> {
     let commit = schedule.beside.as_ref()?;
     let [today, other] = shares(history, schedule);
+
     let text = format!(
         "on the hot keys, today's workers had {today} sections, and those of {commit} had {other}"
     );

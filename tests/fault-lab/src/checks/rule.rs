@@ -108,6 +108,7 @@ pub(crate) fn describe(history: &History, section: &Section) -> String {
     let ms = |time: u64| time.saturating_sub(history.began) as f64 / 1e6;
     let token = section.token.map_or("no token".to_owned(), |token| format!("token {token}"));
     let end = section.end.map_or("no end".to_owned(), |end| format!("ended {:.3}", ms(end)));
+
     format!(
         "[{} {:?} process {}.{}, {token}: called {:.3}, began {:.3}, valid until {:.3}, {end}{}]",
         section.key,

@@ -16,10 +16,12 @@ pub(super) fn check_sections(history: &History, sections: &[&Section], found: &m
     for section in sections {
         by_key.entry(section.key).or_default().push(section);
     }
+
     for of_key in by_key.values_mut() {
         of_key.sort_by_key(|section| section.begin);
         check_overlaps(history, of_key, found);
-        check_tokens(history, of_key, found);
+        check_tokens_rise(history, of_key, found);
+        check_tokens_unique(history, of_key, found);
         check_kept(history, of_key, found);
     }
 }
@@ -31,6 +33,7 @@ fn check_kept(history: &History, of_key: &[&Section], found: &mut Vec<Violation>
         if earlier.kept_until <= section.begin || earlier.end.is_none() || earlier.lost {
             continue;
         }
+
         if history.is_quiet(earlier.called, section.begin) {
             let text = format!(
                 "a kept lock was acquired {} us too early: {} and {}",
@@ -38,8 +41,8 @@ fn check_kept(history: &History, of_key: &[&Section], found: &mut Vec<Violation>
                 describe(history, earlier),
                 describe(history, section)
             );
-            let (rule, key) = (Rule::KeptLockTaken, Some(section.key));
-            found.push(Violation { rule, at: section.begin, text, key });
+            let key = Some(section.key);
+            found.push(Violation { rule: Rule::KeptLockTaken, at: section.begin, text, key });
         }
     }
 }
@@ -51,6 +54,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
             continue;
         }
         active.retain(|earlier| earlier.relies_until() > section.begin);
+
         // Readers may overlap, and so may the holders of the permits. Of these, the one that ends
         // first is in excess.
         let (mut alike, mut others): (Vec<_>, Vec<_>) = active
@@ -61,6 +65,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
             alike.sort_by_key(|earlier| Reverse(earlier.relies_until()));
             others.extend(alike.get(section.key.group.permits() - 1));
         }
+
         // Any of the holders may have the lease that was lost with the server's data.
         let longest = alike.iter().map(|earlier| earlier.expire).fold(section.expire, u64::max);
         for earlier in others {
@@ -77,6 +82,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
                 found.push(Violation { rule: Rule::Overlap, at, text, key });
             }
         }
+
         active.push(section);
     }
 }
@@ -95,11 +101,7 @@ pub(super) fn is_excused(loss: &Loss, at: u64, expire: u64) -> bool {
     loss.from <= at && at <= loss.until.saturating_add(expire)
 }
 
-fn check_tokens(history: &History, of_key: &[&Section], found: &mut Vec<Violation>) {
-    let mut violation = |rule, earlier: &Section, section: &Section| {
-        let text = format!("{} before {}", describe(history, earlier), describe(history, section));
-        found.push(Violation { rule, at: section.begin, text, key: Some(section.key) });
-    };
+fn check_tokens_rise(history: &History, of_key: &[&Section], found: &mut Vec<Violation>) {
     let mut greatest: Option<(i64, &Section)> = None;
     for section in of_key {
         let Some(token) = section.token else { continue };
@@ -107,6 +109,7 @@ fn check_tokens(history: &History, of_key: &[&Section], found: &mut Vec<Violatio
         if section.valid_until <= section.begin {
             continue;
         }
+
         if let Some((last, earlier)) = greatest
             && token < last
         {
@@ -116,23 +119,39 @@ fn check_tokens(history: &History, of_key: &[&Section], found: &mut Vec<Violatio
                     || clock_is_behind(history, loss, earlier, section)
             });
             if !excused {
-                violation(Rule::TokenFell, earlier, section);
+                found.push(token_violation(history, Rule::TokenFell, earlier, section));
             }
         }
+
         if greatest.is_none_or(|(last, _)| last < token) {
             greatest = Some((token, section));
         }
     }
+}
+
+fn check_tokens_unique(history: &History, of_key: &[&Section], found: &mut Vec<Violation>) {
     let mut with_tokens: Vec<_> = of_key.iter().filter(|section| section.token.is_some()).collect();
     with_tokens.sort_by_key(|section| section.token);
+
     for pair in with_tokens.windows(2) {
         let [earlier, section] = pair else { continue };
         let behind =
             history.losses.iter().any(|loss| clock_is_behind(history, loss, earlier, section));
+
         if earlier.token == section.token && !behind {
-            violation(Rule::TokenTwice, earlier, section);
+            found.push(token_violation(history, Rule::TokenTwice, earlier, section));
         }
     }
+}
+
+fn token_violation(
+    history: &History,
+    rule: Rule,
+    earlier: &Section,
+    section: &Section,
+) -> Violation {
+    let text = format!("{} before {}", describe(history, earlier), describe(history, section));
+    Violation { rule, at: section.begin, text, key: Some(section.key) }
 }
 
 /// After a data loss, fencing tokens continue from the server's wall clock, which may have been set
@@ -145,10 +164,12 @@ fn clock_is_behind(history: &History, loss: &Loss, earlier: &Section, section: &
 
 pub(super) fn check_updates(history: &History, found: &mut Vec<Violation>) {
     for lost in &history.lost_updates {
-        let (writer, other) = (&history.sections[lost.writer], &history.sections[lost.overwritten]);
+        let writer = &history.sections[lost.writer];
+        let other = &history.sections[lost.overwritten];
         if !(writer.closed && other.closed) {
             continue;
         }
+
         // A write that was in flight when its section was cancelled may arrive during the next
         // section.
         let apart = other.end.is_some_and(|end| end <= writer.begin)
@@ -161,6 +182,7 @@ pub(super) fn check_updates(history: &History, found: &mut Vec<Violation>) {
         if !lost.fenced && excused {
             continue;
         }
+
         let rule = if lost.fenced { Rule::FencedUpdateLost } else { Rule::UnfencedUpdateLost };
         let text = format!("{} overwrote {}", describe(history, writer), describe(history, other));
         found.push(Violation { rule, at: lost.at, text, key: Some(writer.key) });
@@ -170,6 +192,7 @@ pub(super) fn check_updates(history: &History, found: &mut Vec<Violation>) {
 pub(super) fn check_flights(history: &History, found: &mut Vec<Violation>) {
     // A record expires by the server's clock, which may jump in both directions.
     let allowance = millis(2 * FURTHEST_JUMP.unsigned_abs() + 2_000);
+
     for landed in &history.landed {
         let value = landed.value;
         let known = crate::wire::Value { computed: 0, ttl: 0, ..value };
@@ -182,12 +205,13 @@ pub(super) fn check_flights(history: &History, found: &mut Vec<Violation>) {
         } else {
             continue;
         };
+
         let text = format!(
             "process {}: a flight for {} returned {problem}: {value:?}",
             landed.process, landed.key
         );
-        let (rule, key) = (Rule::WrongValue, Some(landed.key));
-        found.push(Violation { rule, at: landed.called, text, key });
+        let key = Some(landed.key);
+        found.push(Violation { rule: Rule::WrongValue, at: landed.called, text, key });
     }
 }
 
@@ -207,8 +231,8 @@ pub(super) fn check_combined_calls(history: &History, found: &mut Vec<Violation>
 }
 
 pub(super) fn check_escapes(history: &History, found: &mut Vec<Violation>) {
-    for Escape { key, at, finishes, .. } in history.escapes.iter().filter(|escape| escape.ran_late)
-    {
+    let late = history.escapes.iter().filter(|escape| escape.ran_late);
+    for Escape { key, at, finishes, .. } in late {
         let what = if *finishes { "\"finish\" started" } else { "\"cancel\" was polled" };
         let text = format!("{key}: an inner body with on_lost = {what} after the outer call ended");
         found.push(Violation { rule: Rule::EscapedBodyRan, at: *at, text, key: Some(*key) });

@@ -71,8 +71,10 @@ fn sections_one_after_the_other_break_no_rule() {
 fn two_sections_at_once_are_found() {
     let mut history = history(vec![section(0, 1, 100, 300), section(1, 2, 299, 400)]);
     assert_eq!(rules(&history), [Rule::Overlap]);
+
     // The overlap is also found during the run, once both sections have ended.
     assert_eq!(check_since(&history, 0).len(), 1);
+
     history.sections[0].closed = false;
     assert_eq!(check_since(&history, 0), []);
 }
@@ -88,15 +90,20 @@ fn caller_that_waits_for_a_free_lock_is_found_unless_there_was_a_fault() {
         bound: 0,
         reason: "contended".to_owned(),
     };
+
     history.refused = vec![refused(2_400)];
     assert_eq!(rules(&history), []);
+
     history.refused.push(refused(2_600));
     assert_eq!(rules(&history), [Rule::FreeLockMissed]);
+
     history.lags.insert(0, vec![(millis(1_000), millis(1_200))]);
     assert_eq!(rules(&history), []);
+
     history.lags.clear();
     history.faults.push(Span { fault: Fault::Spin, from: millis(200), until: millis(300) });
     assert_eq!(rules(&history), []);
+
     // Another caller may have come meanwhile.
     history.faults.clear();
     history.sections.push(section(0, 2, 2_550, 2_580));
@@ -122,6 +129,7 @@ fn hand_offs_that_are_slow_as_a_rule_are_found() {
         assert_eq!(rules(&with(150, 80)), []);
         assert_eq!(rules(&with(160, 80)), [Rule::SlowHandOvers]);
         assert_eq!(rules(&with(160, HAND_OFFS as u64)), [], "one less than the sections");
+
         let mut disturbed = with(160, 80);
         disturbed.faults.push(Span { fault: Fault::Spin, from: 0, until: millis(80_000) });
         assert_eq!(rules(&disturbed), []);
@@ -181,13 +189,18 @@ fn slow_runtime_without_progress_is_found_unless_something_else_held_it_up() {
         });
         History { faults: vec![slow(0)], ..history(sections.collect()) }
     };
+
     assert_eq!(rules(&with(Group::Own, &[4_000, 5_000, 6_000])), []);
     assert_eq!(rules(&with(Group::Hot, &[4_000, 5_000, 6_000])), [Rule::SlowRuntimeStalled]);
+
     let stalled = with(Group::Own, &[4_000, 5_000, 7_001]);
     assert_eq!(rules(&stalled), [Rule::SlowRuntimeStalled]);
-    let (mut disturbed, mut starved) = (stalled.clone(), stalled);
+
+    let mut disturbed = stalled.clone();
     disturbed.faults.push(Span { fault: Fault::Spin, from: millis(1_000), until: millis(1_100) });
+    let mut starved = stalled;
     starved.lags.insert(0, vec![(millis(4_000), millis(5_001))]);
+
     for excused in [disturbed, starved] {
         assert_eq!(rules(&excused), []);
         assert_eq!(status(&excused, Rule::SlowRuntimeStalled), Status::NotChecked);
@@ -197,7 +210,9 @@ fn slow_runtime_without_progress_is_found_unless_something_else_held_it_up() {
 #[test]
 fn slow_runtime_excuses_only_its_own_late_callers() {
     let mut late = section(0, 1, 6_000, 6_001);
-    (late.begun.called, late.begun.bound) = (millis(3_000), millis(3_100));
+    late.begun.called = millis(3_000);
+    late.begun.bound = millis(3_100);
+
     let is_late = |process| {
         let history = History { faults: vec![slow(process)], ..history(vec![late.clone()]) };
         rules(&history).contains(&Rule::CallerLate)
@@ -210,6 +225,7 @@ fn killed_section_lasts_until_its_validity_ends() {
     let mut killed = section(0, 1, 100, 200);
     killed.end = None;
     let after = |begin| history(vec![killed.clone(), section(1, 2, begin, begin + 1)]);
+
     assert_eq!(rules(&after(1_099)), [Rule::Overlap]);
     assert_eq!(rules(&after(1_100)), []);
 }
@@ -228,6 +244,7 @@ fn inner_body_that_runs_after_the_release_is_found() {
         let mut history = History { escapes: vec![escape], ..history(vec![]) };
         assert_eq!(rules(&history), []);
         assert_eq!(status(&history, Rule::EscapedBodyRan), Status::Checked);
+
         history.escapes.push(Escape { ran_late: true, ..escape });
         assert_eq!(rules(&history), [Rule::EscapedBodyRan]);
         assert_eq!(check_since(&history, 0).len(), 1);
@@ -241,6 +258,7 @@ fn mishandled_item_of_a_group_is_found() {
         let mut history = History { combined: vec![call], ..history(vec![]) };
         assert_eq!(rules(&history), []);
         assert_eq!(status(&history, Rule::ItemMishandled), Status::Checked);
+
         history.combined.push(CombinedCall { mishandling: Some(mishandling), ..call });
         assert_eq!(rules(&history), [Rule::ItemMishandled]);
     }
@@ -251,6 +269,7 @@ fn lock_that_is_taken_too_early_is_found() {
     let mut history = history(vec![section(0, 1, 100, 200), section(1, 2, 249, 300)]);
     history.sections[0].begun.kept_until = millis(250);
     assert_eq!(rules(&history), [Rule::KeptLockTaken]);
+
     history.sections[0].lost = true;
     assert_eq!(rules(&history), []);
 }
@@ -270,6 +289,7 @@ fn lost_data_excuse_an_overlap_for_a_lease_and_no_longer() {
         losses: vec![loss(500, 600)],
         ..history(vec![renewed.clone(), section(1, 2, begin, end)])
     };
+
     assert_eq!(rules(&with_loss(700, 1_600)), []);
     // The old lease is still renewed.
     assert_eq!(rules(&with_loss(700, 1_601)), [Rule::Overlap]);
@@ -281,6 +301,7 @@ fn lost_data_excuse_an_overlap_for_a_lease_and_no_longer() {
 fn token_that_falls_is_found() {
     let sections = vec![section(0, 2, 100, 200), section(1, 1, 300, 400)];
     assert_eq!(rules(&history(sections.clone())), [Rule::TokenFell]);
+
     // For one lease length, a holder from before the loss may be the later one to begin.
     let lossy = |from| History { losses: vec![loss(from, from)], ..history(sections.clone()) };
     assert_eq!(rules(&lossy(250)), []);
@@ -297,6 +318,7 @@ fn token_that_falls_after_lost_data_is_excused_by_the_clock_alone() {
             section(1, token_ms * 1_000 - 1, 10_000, 10_001),
         ])
     };
+
     assert_eq!(rules(&after_loss(6_999, 250)), [Rule::TokenFell]);
     assert_eq!(rules(&after_loss(7_001, 250)), []);
     assert_eq!(rules(&after_loss(7_001, 150)), [Rule::TokenFell], "before both");
@@ -317,13 +339,15 @@ fn lost_updates_are_found() {
         losses,
         ..history(overlapping.clone())
     };
+
     assert_eq!(rules(&of(false, vec![])), [Rule::Overlap, Rule::UnfencedUpdateLost]);
     assert_eq!(rules(&of(false, vec![loss(150, 150)])), []);
     // The fence holds whatever the store has lost.
     assert_eq!(rules(&of(true, vec![loss(150, 150)])), [Rule::FencedUpdateLost]);
+
     let mut renewed = of(false, vec![loss(150, 150)]);
-    (renewed.sections[1].end, renewed.sections[1].begun.valid_until) =
-        (Some(millis(5_000)), millis(5_500));
+    renewed.sections[1].end = Some(millis(5_000));
+    renewed.sections[1].begun.valid_until = millis(5_500);
     renewed.lost_updates[0] =
         LostUpdate { fenced: false, writer: 1, overwritten: 0, at: millis(5_000) };
     assert_eq!(rules(&renewed), []);
@@ -341,8 +365,10 @@ fn caller_that_returns_late_is_found_unless_its_process_did_not_run() {
     };
     let mut late = History { refused: vec![refused], ..history(vec![]) };
     assert_eq!(rules(&late), [Rule::CallerLate]);
+
     late.lags.insert(3, vec![(millis(150), millis(152))]);
     assert_eq!(rules(&late), []);
+
     late.refused[0].returned += millis(10);
     assert_eq!(rules(&late), [Rule::CallerLate]);
 }
@@ -350,7 +376,9 @@ fn caller_that_returns_late_is_found_unless_its_process_did_not_run() {
 #[test]
 fn late_grant_is_a_late_return_too() {
     let mut granted = section(0, 1, 5_000, 5_001);
-    (granted.begun.called, granted.begun.bound) = (millis(100), millis(200));
+    granted.begun.called = millis(100);
+    granted.begun.bound = millis(200);
+
     assert_eq!(rules(&history(vec![granted])), [Rule::CallerLate, Rule::FreeLockMissed]);
 }
 
@@ -360,12 +388,16 @@ fn values_that_no_flight_may_return_are_found() {
     let value = Value { key, process: 0, incarnation: 0, section: 7, computed: 5, ttl: 10 };
     let landed = |key, called| Landed { process: 1, key, called, value };
     let mut history = history(vec![]);
+
     history.landed = vec![landed(key, 6)];
     assert_eq!(rules(&history), [Rule::WrongValue], "it was not computed");
+
     history.computed.insert(Value { computed: 0, ttl: 0, ..value });
     assert_eq!(rules(&history), []);
+
     history.landed = vec![landed(KEY, 6)];
     assert_eq!(rules(&history), [Rule::WrongValue], "it is another key's");
+
     history.landed = vec![landed(key, millis(60_000))];
     assert_eq!(rules(&history), [Rule::WrongValue], "its time is over");
 }
@@ -383,15 +415,20 @@ fn record_of_an_abandoned_ticket_is_found() {
     let abandoned = vec![Abandoned { key, process: 1, called: millis(50_000) }];
     let mut history = History { abandoned, ..history(vec![]) };
     assert_eq!(rules(&history), []);
+
     history.left = vec!["long:7 has a token".to_owned(), "long:70 has a token".to_owned()];
     assert_eq!(rules(&history), [Rule::TicketLeft, Rule::Left]);
     assert_eq!(status(&history, Rule::TicketLeft), Status::Checked);
+
     // The record would be excused, gone with the data, or expired.
-    let [mut killed, mut lost, mut expired] = [(); 3].map(|()| history.clone());
     let at = millis(51_000);
+    let mut killed = history.clone();
     killed.faults.push(Span { fault: Fault::Kill { process: 1 }, from: at, until: at });
+    let mut lost = history.clone();
     lost.losses.push(loss(51_000, 51_000));
+    let mut expired = history.clone();
     expired.ended = millis(110_000);
+
     for history in [killed, lost, expired] {
         assert_eq!(status(&history, Rule::TicketLeft), Status::NotChecked);
     }
@@ -407,10 +444,13 @@ fn throughput_that_stays_away_is_found() {
         faults: vec![span.clone()],
         ..history(rate(1_000, 2_000, 10).chain(rate(6_000, 9_000, pause)).collect())
     };
+
     assert_eq!(check_recovery(&with(90), 1), []);
+
     let found = check_recovery(&with(200), 1);
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].rule, Rule::NoRecovery);
+
     // Process 1 has begun nothing.
     assert_eq!(check_recovery(&with(90), 2).len(), 1);
 }
@@ -422,6 +462,7 @@ fn commit_that_hardly_gets_a_hot_lock_is_starved() {
         let of = |(process, count)| vec![section(process, 1, 1, 2); count];
         check_shares(&history((0..).zip(sections).flat_map(of).collect()), &schedule).is_some()
     };
+
     assert!(!is_starved([100, 10, 0]));
     assert!(is_starved([100, 1, 0]) && is_starved([0, 0, 0]));
     assert!(is_starved([1, 100, 100]), "the third process is a foreign locker");
@@ -451,12 +492,15 @@ fn only_a_waiter_that_nothing_excuses_is_a_sample() {
     let statuses = |history: &History| {
         [Rule::Overlap, Rule::KeptLockTaken, Rule::FreeLockMissed].map(|rule| status(history, rule))
     };
+
     let mut history = history(vec![section(0, 1, 100, 200), section(1, 2, 300, 400)]);
     history.sections[0].begun.kept_until = millis(250);
     history.sections[1].begun.bound = millis(3_000);
     assert_eq!(statuses(&history), [Status::NotChecked; 3]);
+
     history.sections[1].begun.called = millis(150);
     assert_eq!(statuses(&history), [Status::Checked; 3]);
+
     history.faults.push(Span { fault: Fault::RestartEmpty, from: millis(50), until: millis(60) });
     history.losses.push(loss(50, 60));
     assert_eq!(statuses(&history), [Status::NotChecked; 3]);
@@ -477,8 +521,10 @@ fn refusal_needs_a_rival_or_a_fault() {
         reason,
     });
     assert_eq!(rules(&history), []);
+
     history.refused[0].returned = millis(1_200);
     assert_eq!(rules(&history), [Rule::RefusedFreeLock]);
+
     history.faults.push(Span { fault: Fault::Spin, from: 0, until: 1 });
     assert_eq!(rules(&history), []);
 }
@@ -487,8 +533,10 @@ fn refusal_needs_a_rival_or_a_fault() {
 fn renewed_lease_is_lost_only_with_a_reason() {
     let mut history = history(vec![Section { lost: true, ..section(0, 1, 100, 1_200) }]);
     assert_eq!(rules(&history), []);
+
     history.sections[0].begun.is_renewed = true;
     assert_eq!(rules(&history), [Rule::LeaseLost]);
+
     history.lags.insert(0, vec![(millis(400), millis(1_100))]);
     assert_eq!(rules(&history), []);
 }

@@ -16,13 +16,16 @@ impl Lab<'_> {
     pub(super) fn change_while_idle(&mut self, index: usize, planned: &Planned, paused: Paused) {
         let Some(tags) = self.backend.tags(planned.fault) else { return };
         let step = 2 * index as u32;
+
         self.complete_step(step, |process| Order::Idle {
             step,
             tags: tags.clone(),
             pauses_callers: paused.includes(process),
         });
+
         let loss = self.backend.begin(planned);
         self.lose(loss);
+
         self.complete_step(step + 1, |_| Order::Try { step: step + 1 });
     }
 
@@ -31,9 +34,11 @@ impl Lab<'_> {
         let processes = 0..self.schedule.work.processes;
         let processes: Vec<_> =
             processes.filter(|process| !self.schedule.runs_other_commit(*process)).collect();
+
         for &process in &processes {
             self.judge.send_order(Some(process), &order(process));
         }
+
         for process in self.judge.wait_for_step(&processes, step, STEP) {
             let text = format!("process {process} did not complete {:?}", order(process));
             self.judge.with(|history| history.stuck.push(text));

@@ -44,6 +44,8 @@ pub(crate) fn write(path: &Path, runs: &[(Schedule, Outcome)]) -> io::Result<()>
             rules: coverage,
         })
         .collect();
-    serde_json::to_writer_pretty(BufWriter::new(File::create(path)?), &runs)?;
+
+    let file = BufWriter::new(File::create(path)?);
+    serde_json::to_writer_pretty(file, &runs)?;
     Ok(())
 }

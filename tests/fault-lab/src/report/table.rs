@@ -8,6 +8,7 @@ use crate::{
         shares, spanning_groups,
     },
     clock::millis,
+    history::{History, RegisterCounts},
     key::Group,
     lab::Outcome,
     schedule::Schedule,
@@ -25,16 +26,34 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     let history = &outcome.history;
     let seconds = (history.ended - history.began) as f64 / 1e9;
     let work = &schedule.work;
-    let (stats, registers) = (&history.stats, &history.registers);
-    let lost = history.sections.iter().filter(|section| section.lost).count();
+    let keys = work.hot + work.slow + work.many + work.long + work.flights;
+
     let mut text = String::new();
     let mut row = |name: &str, value: String| {
         let _ = writeln!(text, "  {name:<40} {value:>12}");
     };
+
     row("seed", schedule.seed.to_string());
     row("seconds", format!("{seconds:.1}"));
-    row("keys", (work.hot + work.slow + work.many + work.long + work.flights).to_string());
+    row("keys", keys.to_string());
+    section_rows(schedule, history, &mut row);
+    acquisition_rows(history, &mut row);
+    workload_rows(history, &mut row);
+    register_rows(&history.registers, &mut row);
+    fault_rows(history, &mut row);
+    rule_rows(outcome, &mut row);
+
+    for Coverage { rule, samples, needed, status } in &outcome.coverage {
+        if *status == Status::NotChecked {
+            let _ = writeln!(text, "NOT CHECKED: {} ({samples} of {needed} samples)", rule.name());
+        }
+    }
+    text
+}
+
+fn section_rows(schedule: &Schedule, history: &History, row: &mut impl FnMut(&str, String)) {
     row("sections", history.sections.len().to_string());
+
     let mut kinds: BTreeMap<_, usize> = BTreeMap::new();
     for section in &history.sections {
         *kinds.entry(section.kind).or_default() += 1;
@@ -42,55 +61,80 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     for (kind, count) in kinds {
         row(&format!("  {kind:?}"), count.to_string());
     }
+
     if let Some(commit) = &schedule.beside {
         let [today, other] = shares(history, schedule);
         row("sections on hot keys, today", today.to_string());
         row(&format!("  and of {commit}"), other.to_string());
     }
+
+    let lost = history.sections.iter().filter(|section| section.lost).count();
     row("sections that lost their lease", lost.to_string());
+}
+
+fn acquisition_rows(history: &History, row: &mut impl FnMut(&str, String)) {
+    let stats = &history.stats;
     row("calls without a lock", history.refused.len().to_string());
     row("hand-overs without the server", stats.handed_over.to_string());
     row("retained leases reused", stats.reused.to_string());
     row("retained leases demanded", stats.demanded.to_string());
     row("batches of surviving processes", stats.batches.to_string());
     row("  requests in them", stats.batched.to_string());
+
     for of_group in hand_offs(history) {
-        row(
-            &format!("hand-offs of the {} keys", of_group.group.name()),
-            of_group.count.to_string(),
-        );
+        let name = format!("hand-offs of the {} keys", of_group.group.name());
+        row(&name, of_group.count.to_string());
         row("  90th percentile, in ms", format!("{:.1}", of_group.most as f64 / 1e6));
     }
+
     if !history.is_quorum {
         row("limit for hand-offs, in ms", format!("{:.1}", hand_off_limit(history) as f64 / 1e6));
     }
+}
+
+fn workload_rows(history: &History, row: &mut impl FnMut(&str, String)) {
     let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
     row("sections on the keys of slow runtimes", own.count().to_string());
     row("calls with combine", history.combined.len().to_string());
+
     let failed = history.fleet_calls.iter().filter(|call| matches!(call.ending, Ending::Failed(_)));
     row("calls with fleet", history.fleet_calls.len().to_string());
     row("  with results from another process", remote_results(history).to_string());
     row("  that failed, and may have run", failed.count().to_string());
-    row("  that went local in surviving processes", stats.went_local.to_string());
+    row("  that went local in surviving processes", history.stats.went_local.to_string());
+
     row("fleet groups", history.fleet_groups.len().to_string());
     row("  that spanned processes", spanning_groups(history).to_string());
+
     row("abandoned tickets", history.abandoned.len().to_string());
     row("strangers at old addresses", history.strangers.len().to_string());
     row("values of flights", history.landed.len().to_string());
+}
+
+fn register_rows(registers: &RegisterCounts, row: &mut impl FnMut(&str, String)) {
     row("fenced writes", registers.fenced_writes.to_string());
     row("  refused by the fence", registers.fenced_refusals.to_string());
+
     row("unfenced writes", registers.unfenced_writes.to_string());
     row("  after the end of the validity", registers.late_writes.to_string());
     row("  that caused a lost update", registers.excused.to_string());
+}
+
+fn fault_rows(history: &History, row: &mut impl FnMut(&str, String)) {
     row("losses of data or of time", history.losses.len().to_string());
     row("faults", history.faults.len().to_string());
+
     let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
     for span in &history.faults {
-        *kinds.entry(kind_of(&format!("{:?}", span.fault))).or_default() += 1;
+        let kind = kind_of(&format!("{:?}", span.fault));
+        *kinds.entry(kind).or_default() += 1;
     }
     for (kind, count) in kinds {
         row(&format!("  {kind}"), count.to_string());
     }
+}
+
+fn rule_rows(outcome: &Outcome, row: &mut impl FnMut(&str, String)) {
     row("samples for each rule", String::new());
     for coverage in &outcome.coverage {
         let samples = match coverage.status {
@@ -99,6 +143,7 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
         };
         row(&format!("  {}", coverage.rule.name()), samples);
     }
+
     row("violations", outcome.violations.len().to_string());
     for rule in Rule::ALL {
         let broken = outcome.violations.iter().filter(|violation| violation.rule == rule).count();
@@ -106,12 +151,6 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
             row(&format!("  {}", rule.name()), broken.to_string());
         }
     }
-    for Coverage { rule, samples, needed, status } in &outcome.coverage {
-        if *status == Status::NotChecked {
-            let _ = writeln!(text, "NOT CHECKED: {} ({samples} of {needed} samples)", rule.name());
-        }
-    }
-    text
 }
 
 /// `Kill { process: 1 }` is of the kind `Kill`.
@@ -125,6 +164,7 @@ pub(crate) fn violations(outcome: &Outcome) -> String {
     for violation in outcome.violations.iter().take(SHOWN) {
         around(outcome, violation, &mut text);
     }
+
     let more = outcome.violations.len().saturating_sub(SHOWN);
     if more > 0 {
         let _ = writeln!(text, "and {more} more");
@@ -134,11 +174,25 @@ pub(crate) fn violations(outcome: &Outcome) -> String {
 
 fn around(outcome: &Outcome, violation: &Violation, text: &mut String) {
     let history = &outcome.history;
-    let ms = |time: u64| time.saturating_sub(history.began) as f64 / 1e6;
+    let ms = |time| millis_since_start(history, time);
     let _ = writeln!(text, "\nVIOLATION at {:.3} ms: {}", ms(violation.at), violation.rule.name());
     let _ = writeln!(text, "  {}", violation.text);
-    let (from, until) = (violation.at.saturating_sub(AROUND), violation.at + AROUND);
-    let mut lines: Vec<(u64, String)> = Vec::new();
+
+    let lines = lines_around(history, violation);
+    // If there are too many lines, show those around the violation.
+    let first = lines.partition_point(|(at, _)| *at < violation.at).saturating_sub(LINES / 2);
+    for (at, line) in lines.iter().skip(first).take(LINES) {
+        let _ = writeln!(text, "  {:>12.3}  {line}", ms(*at));
+    }
+}
+
+/// Describes the events around a violation, sorted by time.
+fn lines_around(history: &History, violation: &Violation) -> Vec<(u64, String)> {
+    let ms = |time| millis_since_start(history, time);
+    let from = violation.at.saturating_sub(AROUND);
+    let until = violation.at + AROUND;
+    let mut lines = Vec::new();
+
     for span in &history.faults {
         if span.from <= until && from <= span.until {
             let line = format!(
@@ -150,21 +204,22 @@ fn around(outcome: &Outcome, violation: &Violation, text: &mut String) {
             lines.push((span.from, line));
         }
     }
+
     for loss in &history.losses {
         // A data loss matters for one lease length.
         if loss.from <= until && from.saturating_sub(millis(2_000)) <= loss.until {
-            lines.push((
-                loss.from,
-                format!("loss from {:.3} to {:.3}", ms(loss.from), ms(loss.until)),
-            ));
+            let line = format!("loss from {:.3} to {:.3}", ms(loss.from), ms(loss.until));
+            lines.push((loss.from, line));
         }
     }
+
     for section in &history.sections {
         let of_it = violation.key == Some(section.key);
         if of_it && section.begin <= until && from <= section.relies_until() {
             lines.push((section.begin, describe(history, section)));
         }
     }
+
     for ticket in &history.abandoned {
         // An abandoned ticket would explain a wait for a free lock, which is reported a lease
         // later.
@@ -173,10 +228,11 @@ fn around(outcome: &Outcome, violation: &Violation, text: &mut String) {
             lines.push((ticket.called, format!("process {} abandoned a ticket", ticket.process)));
         }
     }
+
     lines.sort();
-    // If there are too many lines, show those around the violation.
-    let first = lines.partition_point(|(at, _)| *at < violation.at).saturating_sub(LINES / 2);
-    for (at, line) in lines.iter().skip(first).take(LINES) {
-        let _ = writeln!(text, "  {:>12.3}  {line}", ms(*at));
-    }
+    lines
+}
+
+fn millis_since_start(history: &History, time: u64) -> f64 {
+    time.saturating_sub(history.began) as f64 / 1e6
 }

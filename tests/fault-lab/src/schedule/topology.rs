@@ -49,9 +49,12 @@ pub(super) fn add_changes(faults: &mut Vec<Planned>, last: u64, random: &mut Cha
     let times = cycles.flat_map(|cycle| TIMES.map(|time| cycle + time)).filter(|at| *at < last);
     let mut successors =
         [Successor::OtherCluster, Successor::Standalone, Successor::Nobody].into_iter().cycle();
+
     for (number, at) in times.enumerate() {
         let paused = [Paused::None, Paused::Half, Paused::All].choose(random);
-        let (paused, shard) = (*paused.expect("there are some"), random.random());
+        let paused = *paused.expect("there are some");
+        let shard = random.random();
+
         let mut removal =
             || Change { paused, shard, successor: successors.next().expect("it is a cycle") };
         let fault = match number % 3 {
@@ -59,10 +62,12 @@ pub(super) fn add_changes(faults: &mut Vec<Planned>, last: u64, random: &mut Cha
             1 => Fault::ScaleIn(removal()),
             _ => Fault::ReplacePrimary(removal()),
         };
+
         // Another fault would excuse a first try that fails.
         clear(faults, at..at + 1);
         faults.push(Planned { at, lasts: 0, fault });
     }
+
     faults.sort_by_key(|planned| planned.at);
 }
 

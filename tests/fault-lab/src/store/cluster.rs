@@ -73,7 +73,9 @@ impl Nodes {
 
     fn on_running_nodes(&self, command: &[&str]) {
         let running = self.cluster.nodes().iter().filter(|node| node.is_running());
-        running.for_each(|node| drop(node.try_command(command)));
+        for node in running {
+            let _ = node.try_command(command);
+        }
     }
 
     fn node(&self, number: u8) -> &RedisServer {
@@ -82,7 +84,12 @@ impl Nodes {
 
     /// Ends the faults of nodes and slots, since the lab's own commands need all nodes.
     fn calm_down(&mut self) {
-        self.cluster.nodes().iter().filter(|node| !node.is_running()).for_each(RedisServer::cont);
+        for node in self.cluster.nodes() {
+            if !node.is_running() {
+                node.cont();
+            }
+        }
+
         if let Some((_, migration)) = self.open.take() {
             self.cluster.finish(migration);
         }
@@ -90,22 +97,21 @@ impl Nodes {
 
     fn slot(&self, key: u8) -> usize {
         let group = [Group::Hot, Group::Slow, Group::Pair, Group::Flight][usize::from(key % 4)];
-        self.cluster.slot(&format!(
-            "{}{}",
-            self.prefix,
-            Key { group, number: u32::from(key / 4 % 2) }
-        ))
+        let key = Key { group, number: u32::from(key / 4 % 2) };
+        self.cluster.slot(&format!("{}{key}", self.prefix))
     }
 
     fn migrate(&mut self, fault: Fault, key: u8, is_atomic: bool) {
         if self.open.is_some() {
             return;
         }
+
         self.calm_down();
         let slot = self.slot(key);
         if is_atomic && self.cluster.migrate_atomically(slot) {
             return;
         }
+
         let migration = self.cluster.open_migration(slot);
         // Some of the slot's records are on each side.
         for (place, name) in self.cluster.keys_left(&migration).iter().enumerate() {
@@ -120,10 +126,13 @@ impl Nodes {
         if clock::now() < self.moved + clock::millis(REST) {
             return None;
         }
+
         self.calm_down();
         let from = clock::now().saturating_sub(clock::millis(LAG));
-        let (cluster, slot) = (&self.cluster, self.slot(0));
+        let cluster = &self.cluster;
+        let slot = self.slot(0);
         let old = cluster.primary(slot);
+
         match cause {
             Cause::Command => cluster.fail_over(slot),
             Cause::Kill => {
@@ -137,6 +146,7 @@ impl Nodes {
                 old.cont();
             }
         }
+
         cluster.wait_until_settled();
         self.moved = clock::now();
         Some(Loss { from, until: self.moved })
@@ -181,12 +191,13 @@ impl Backend for Nodes {
     }
 
     fn left(&mut self, dead: &HashSet<u32>) -> Vec<String> {
-        let left_on = |node: &RedisServer| {
+        let mut left = Vec::new();
+        for node in self.cluster.primaries() {
             let mut control =
                 |parts: &[&str]| -> Option<Reply> { node.try_command(parts).ok()?.ok() };
-            records::left(&mut control, self.moved, dead)
-        };
-        self.cluster.primaries().into_iter().flat_map(left_on).collect()
+            left.extend(records::left(&mut control, self.moved, dead));
+        }
+        left
     }
 
     fn tags(&self, fault: Fault) -> Option<Tags> {

@@ -24,7 +24,8 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
 fn managers(assignment: &crate::wire::Assignment) -> Result<Managers, LockError> {
     let store = MemoryStore::new();
     let managers = (0..MANAGERS).map(|_| builder(assignment).in_memory(store.clone()));
-    Ok(Managers { managers: managers.collect::<Result<_, _>>()?, memory: Some(store) })
+    let managers = managers.collect::<Result<_, _>>()?;
+    Ok(Managers { managers, memory: Some(store) })
 }
 
 struct Memory;

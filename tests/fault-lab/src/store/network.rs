@@ -32,9 +32,8 @@ pub(super) fn begin(proxy: &Proxy, fault: Fault) {
         Fault::Cut { .. } => proxy.cut(),
         Fault::Refuse { .. } => proxy.refuse(),
         Fault::Delay { requests, replies, .. } => {
-            for (direction, time) in
-                [(Direction::Requests, requests), (Direction::Replies, replies)]
-            {
+            let delays = [(Direction::Requests, requests), (Direction::Replies, replies)];
+            for (direction, time) in delays {
                 let delay = ProxyFault::Delay(Duration::from_millis(time));
                 proxy.set(direction, if time == 0 { ProxyFault::Pass } else { delay });
             }

@@ -67,22 +67,24 @@ struct Quorum {
 
 impl Quorum {
     fn start(count: usize, processes: u16, setup: crate::wire::Setup) -> Self {
-        let (mut servers, mut clocks) = (Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut clocks = Vec::new();
         for skew in &SKEW[..count] {
             let mut server = RedisServer::builder();
             if let Some(mut clock) = JumpingClock::new() {
                 clock.set(*skew);
-                server = clock
-                    .variables()
-                    .iter()
-                    .fold(server, |server, (name, value)| server.variable(name, value));
+                for (name, value) in clock.variables() {
+                    server = server.variable(&name, &value);
+                }
                 clocks.push(clock);
             }
             servers.push(server.start());
         }
+
         let proxies =
             |_| servers.iter().map(|server| network::proxy(server.port(), setup)).collect();
         let proxies = (0..processes).map(proxies).collect();
+
         let quorum = Self {
             servers,
             proxies,
@@ -99,7 +101,8 @@ impl Quorum {
     }
 
     fn wait_until_rejoined(&self, server: usize) {
-        sleep(Duration::from_millis(REJOINS_WITHIN).saturating_sub(self.started[server].elapsed()));
+        let elapsed = self.started[server].elapsed();
+        sleep(Duration::from_millis(REJOINS_WITHIN).saturating_sub(elapsed));
     }
 
     /// The servers that a fault affects: any subset but the empty one, chosen by the fault's time.
@@ -109,19 +112,19 @@ impl Quorum {
     }
 
     fn on_affected(&self, planned: &Planned, command: &[&str]) {
-        for server in self
-            .affected(planned)
-            .map(|server| &self.servers[server])
-            .filter(|server| server.is_running())
-        {
-            let _ = server.try_command(command);
+        for index in self.affected(planned) {
+            let server = &self.servers[index];
+            if server.is_running() {
+                let _ = server.try_command(command);
+            }
         }
     }
 }
 
 impl Backend for Quorum {
     fn url(&self, process: u16, _foreign: bool) -> Option<String> {
-        Some(quorum_url(self.proxies[usize::from(process)].iter().map(Proxy::port), RESTART_WAIT))
+        let ports = self.proxies[usize::from(process)].iter().map(Proxy::port);
+        Some(quorum_url(ports, RESTART_WAIT))
     }
 
     fn begin(&mut self, planned: &Planned) -> Option<Loss> {
@@ -136,8 +139,12 @@ impl Backend for Quorum {
             Fault::FlushScripts => self.on_affected(planned, &["SCRIPT", "FLUSH"]),
             Fault::KillClients => self.on_affected(planned, &["CLIENT", "KILL", "TYPE", "normal"]),
             fault => {
-                let proxies = &self.proxies[usize::from(network::process(fault)?)];
-                self.affected(planned).for_each(|server| network::begin(&proxies[server], fault));
+                let process = network::process(fault)?;
+                let proxies = &self.proxies[usize::from(process)];
+
+                for server in self.affected(planned) {
+                    network::begin(&proxies[server], fault);
+                }
             }
         }
         None
@@ -155,23 +162,32 @@ impl Backend for Quorum {
                 }
             }
             Fault::StopNode { node } => self.servers[self.index(node)].cont(),
-            fault => self.proxies[usize::from(network::process(fault)?)]
-                .iter()
-                .for_each(|proxy| network::end(proxy, fault)),
+            fault => {
+                let process = network::process(fault)?;
+                for proxy in &self.proxies[usize::from(process)] {
+                    network::end(proxy, fault);
+                }
+            }
         }
         None
     }
 
     fn heal(&mut self) -> Option<Loss> {
-        self.proxies.iter().flatten().for_each(Proxy::pass);
-        self.servers.iter().for_each(RedisServer::cont);
+        for proxy in self.proxies.iter().flatten() {
+            proxy.pass();
+        }
+        for server in &self.servers {
+            server.cont();
+        }
         None
     }
 
     fn left(&mut self, dead: &HashSet<u32>) -> Vec<String> {
-        let left = |server: &RedisServer| {
-            records::left(&mut |parts| server.try_command(parts).ok()?.ok(), 0, dead)
-        };
-        self.servers.iter().flat_map(left).collect()
+        let mut left = Vec::new();
+        for server in &self.servers {
+            let mut control = |parts: &[&str]| server.try_command(parts).ok()?.ok();
+            left.extend(records::left(&mut control, 0, dead));
+        }
+        left
     }
 }

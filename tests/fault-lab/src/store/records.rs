@@ -40,38 +40,57 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
     let Some(Reply::Array(keys)) = control(&["KEYS", "*"]) else {
         return vec!["the server does not respond".to_owned()];
     };
-    let keys = keys.iter().map(Reply::to_string);
-    let mut left: Vec<_> = keys.clone().filter_map(|key| left_of_fleet(control, &key)).collect();
+    let keys: Vec<_> = keys.iter().map(Reply::to_string).collect();
+
+    let mut left = Vec::new();
+    for key in &keys {
+        left.extend(left_of_fleet(control, key));
+    }
+
     // Fences stay for a day, and single-flight results until they expire.
-    let keys = keys.filter(|key| !key.ends_with(":fence") && !key.ends_with(":result"));
-    for key in keys.collect::<Vec<_>>() {
-        let tokens = if key.ends_with(":waiting") {
-            control(&["ZRANGE", &key, "0", "-1"])
-        } else {
-            control(&["GET", &key])
-        };
-        let tokens = match tokens {
-            Some(Reply::Array(tokens)) => tokens,
-            // The key has been removed meanwhile.
-            Some(Reply::Nil) | None => continue,
-            Some(token) => vec![token],
-        };
-        let ttl = match control(&["PTTL", &key]) {
-            Some(Reply::Integer(ttl)) => ttl,
-            _ => 0,
-        };
-        // The promoted replica may have missed the release. The record then stays until its lease
-        // expires.
-        let granted =
-            clock::now().saturating_sub(millis(LONG_LEASE.saturating_sub(ttl.unsigned_abs())));
-        let jump = millis(FURTHEST_JUMP.unsigned_abs() + 1_000);
-        if key.contains(Group::Long.name()) && granted <= promoted + jump {
-            continue;
-        }
-        for token in tokens.iter().map(Reply::to_string) {
-            if !process_of(&token).is_some_and(|process| dead.contains(&process)) {
-                left.push(format!("{key} still contains {token}, and expires in {ttl} ms"));
-            }
+    for key in keys.iter().filter(|key| !key.ends_with(":fence") && !key.ends_with(":result")) {
+        left.extend(left_of_lock(control, key, promoted, dead));
+    }
+    left
+}
+
+/// Describes the owner tokens that living processes have left in a lock or among its waiters.
+fn left_of_lock(
+    control: &mut Control<'_>,
+    key: &str,
+    promoted: u64,
+    dead: &HashSet<u32>,
+) -> Vec<String> {
+    let reply = if key.ends_with(":waiting") {
+        control(&["ZRANGE", key, "0", "-1"])
+    } else {
+        control(&["GET", key])
+    };
+    let tokens = match reply {
+        Some(Reply::Array(tokens)) => tokens,
+        // The key has been removed meanwhile.
+        Some(Reply::Nil) | None => return Vec::new(),
+        Some(token) => vec![token],
+    };
+
+    let ttl = match control(&["PTTL", key]) {
+        Some(Reply::Integer(ttl)) => ttl,
+        _ => 0,
+    };
+
+    // The promoted replica may have missed the release. The record then stays until its lease
+    // expires.
+    let age = millis(LONG_LEASE.saturating_sub(ttl.unsigned_abs()));
+    let granted = clock::now().saturating_sub(age);
+    let jump = millis(FURTHEST_JUMP.unsigned_abs() + 1_000);
+    if key.contains(Group::Long.name()) && granted <= promoted + jump {
+        return Vec::new();
+    }
+
+    let mut left = Vec::new();
+    for token in tokens.iter().map(Reply::to_string) {
+        if !process_of(&token).is_some_and(|process| dead.contains(&process)) {
+            left.push(format!("{key} still contains {token}, and expires in {ttl} ms"));
         }
     }
     left
@@ -91,6 +110,7 @@ fn left_of_fleet(control: &mut Control<'_>, key: &str) -> Option<String> {
         },
         _ => return None,
     };
+
     match control(&["PTTL", key]) {
         Some(Reply::Integer(-1)) => Some(format!("{key} {what}, and never expires")),
         Some(Reply::Integer(0..=VERDICT_LIFETIME)) if may_stay => None,
@@ -122,6 +142,7 @@ mod tests {
                 |parts: &[&str]| Some(Reply::Integer(if parts[0] == "PTTL" { ttl } else { done }));
             left_of_fleet(&mut control, &format!("hot:{{hot:0}}:{record}:result")).is_some()
         };
+
         let group = "cl2:some.host.123.00ab:77.group";
         assert!(!is_left(group, 1, 20_000));
         assert!(!is_left(group, 0, -2), "it has expired");

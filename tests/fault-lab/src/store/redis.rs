@@ -83,10 +83,27 @@ fn start_server(clock: Option<&JumpingClock>) -> RedisServer {
         .config("auto-aof-rewrite-min-size", "1mb")
         .config("repl-diskless-sync-delay", "0")
         .config("lua-time-limit", "50");
+
     for (name, value) in clock.iter().flat_map(|clock| clock.variables()) {
         server = server.variable(&name, &value);
     }
     server.start()
+}
+
+/// Returns false if the replica has no link to its primary within the timeout.
+fn wait_until_replicating(session: &mut Session) -> bool {
+    let until = Instant::now() + TIMEOUT;
+    loop {
+        let info = session.command(&["INFO", "replication"]);
+        if matches!(&info, Ok(Ok(Reply::Text(text))) if text.contains("master_link_status:up")) {
+            return true;
+        }
+
+        if Instant::now() > until {
+            return false;
+        }
+        sleep(Duration::from_millis(10));
+    }
 }
 
 impl Redis {
@@ -147,33 +164,29 @@ impl Redis {
         let port = self.server.port().to_string();
         let mut session = replica.session();
         let _ = session.command(&["REPLICAOF", "127.0.0.1", &port]);
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let info = session.command(&["INFO", "replication"]);
-            if matches!(&info, Ok(Ok(Reply::Text(text))) if text.contains("master_link_status:up"))
-            {
-                break;
-            }
-            if Instant::now() > until {
-                return None;
-            }
-            sleep(Duration::from_millis(10));
+        if !wait_until_replicating(&mut session) {
+            return None;
         }
+
         let from = clock::now();
         replica.stop();
         sleep(LAG);
         self.server.kill();
         replica.cont();
+
         let until = Instant::now() + TIMEOUT;
         while !matches!(session.command(&["REPLICAOF", "NO", "ONE"]), Ok(Ok(_))) {
             assert!(Instant::now() < until, "the replica was not promoted");
             sleep(Duration::from_millis(10));
         }
-        (self.server, self.session) = (replica, session);
+
+        self.server = replica;
+        self.session = session;
         for proxy in &self.proxies {
             proxy.lead_to(self.server.port());
             proxy.cut();
         }
+
         self.promoted = clock::now();
         Some(Loss { from, until: self.promoted })
     }
@@ -192,21 +205,26 @@ impl Redis {
     }
 
     fn run_busy_script(&self, time: Duration) {
-        let (mut session, mut killer) = (self.server.session(), self.server.session());
+        let mut session = self.server.session();
+        let mut killer = self.server.session();
+
         thread::spawn(move || {
             // The script ends by itself in case it cannot be killed. Its limit is CPU time, which
             // takes far longer on a busy machine.
             let spin = "local from = os.clock() while os.clock() - from < 1 do end";
             let _ = session.command(&["EVAL", spin, "0"]);
         });
+
         // Connect now: a busy or full server may accept no new connection.
         let _ = killer.command(&["PING"]);
         thread::spawn(move || {
             sleep(time);
-            (0..50).find(|_| {
+            for _ in 0..50 {
                 sleep(Duration::from_millis(10));
-                killer.command(&["SCRIPT", "KILL"]).is_ok()
-            })
+                if killer.command(&["SCRIPT", "KILL"]).is_ok() {
+                    break;
+                }
+            }
         });
     }
 }
@@ -219,6 +237,7 @@ impl Backend for Redis {
 
     fn begin(&mut self, planned: &Planned) -> Option<Loss> {
         let lasts = planned.lasts.to_string();
+
         match planned.fault {
             Fault::Restart => {
                 self.restart(Data::Keep);
@@ -243,6 +262,7 @@ impl Backend for Redis {
                 let obstacle = self.obstacle()?;
                 // The directory may exist already.
                 let _ = fs::create_dir(obstacle);
+
                 self.control(&["CONFIG", "SET", "save", "3600 1"]);
                 self.control(&["BGSAVE"]);
             }
@@ -261,7 +281,10 @@ impl Backend for Redis {
                 self.control(&[&["ACL", "SETUSER", "worker"], rule].concat());
             }
             Fault::ServerClock { millis } => return self.jump(millis),
-            fault => network::begin(self.proxy(network::process(fault)?), fault),
+            fault => {
+                let process = network::process(fault)?;
+                network::begin(self.proxy(process), fault);
+            }
         }
         None
     }
@@ -283,13 +306,19 @@ impl Backend for Redis {
                 self.restore(&["ACL", "SETUSER", "worker", "+@all", "~*", "&*"]);
             }
             Fault::ServerClock { .. } => return self.jump(0),
-            fault => network::end(self.proxy(network::process(fault)?), fault),
+            fault => {
+                let process = network::process(fault)?;
+                network::end(self.proxy(process), fault);
+            }
         }
         None
     }
 
     fn heal(&mut self) -> Option<Loss> {
-        self.proxies.iter().for_each(Proxy::pass);
+        for proxy in &self.proxies {
+            proxy.pass();
+        }
+
         for fault in [
             Fault::FullMemory,
             Fault::FailedSave,

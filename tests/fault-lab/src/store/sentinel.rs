@@ -65,6 +65,7 @@ impl Sentinel {
         if clock::now() < self.moved + clock::millis(REST) {
             return None;
         }
+
         let from = clock::now().saturating_sub(clock::millis(LAG));
         let old = self.redis.primary();
         match cause {
@@ -80,6 +81,7 @@ impl Sentinel {
                 old.cont();
             }
         }
+
         // Until it is demoted, the old primary may grant locks to a process that has not heard of
         // the failover.
         let until = Instant::now() + TIMEOUT;
@@ -87,6 +89,7 @@ impl Sentinel {
             sleep(Duration::from_millis(20));
         }
         self.redis.wait_until_whole();
+
         self.moved = clock::now();
         Some(Loss { from, until: self.moved })
     }

@@ -58,10 +58,10 @@ pub(super) enum Role {
 impl Caller {
     pub(super) async fn call(self, number: u16, role: Role, mut stages: watch::Receiver<Stage>) {
         let Assignment { seed, process, incarnation, .. } = *self.assignment;
+        let stream = u64::from(process) << 40 | u64::from(incarnation) << 16 | u64::from(number);
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        random.set_stream(
-            u64::from(process) << 40 | u64::from(incarnation) << 16 | u64::from(number),
-        );
+        random.set_stream(stream);
+
         while is_resumed(&mut stages).await {
             let plan = match role {
                 Role::Quick => Plan::draw(&self.assignment, false, &mut random),
@@ -70,6 +70,7 @@ impl Caller {
                 Role::Wide { waits } => Plan::wide(waits, &mut random),
                 Role::Parked => Plan::behind_parked(process, &mut random),
             };
+
             let stopped = async { drop(stages.wait_for(|stage| *stage != Stage::Working).await) };
             let cancelled = async {
                 match plan.cancel {
@@ -77,6 +78,7 @@ impl Caller {
                     None => std::future::pending().await,
                 }
             };
+
             // A pause or the end cancels all waits, so that the checks see what a cancellation
             // leaves behind.
             tokio::select! {
@@ -84,34 +86,24 @@ impl Caller {
                 () = cancelled => {}
                 () = stopped => {}
             }
-            match random.random_range(0..4) {
-                // Pause, so that the lock goes to the waiters and not to a newcomer.
-                _ if plan.key.group == Group::Slow => {
-                    sleep(Duration::from_millis(random.random_range(0..2_000))).await;
-                }
-                _ if plan.key.group == Group::Wide && plan.timeout.is_zero() => {
-                    sleep(Duration::from_millis(20)).await;
-                }
-                // With these pauses most waiters are alone, so no other waiter's request makes up
-                // for a lost push.
-                _ if matches!(plan.key.group, Group::Relay | Group::Parked) => {
-                    sleep(Duration::from_millis(random.random_range(300..2_000))).await;
-                }
-                0 => sleep(Duration::from_millis(random.random_range(1..8))).await,
-                _ => tokio::task::yield_now().await,
-            }
+
+            pause_after(plan, &mut random).await;
         }
     }
 
     /// Locks a key of [`Group::Own`] until its runtime is no longer slow.
     pub(super) async fn lock_own(self, key: Key, until: u64) {
         let name = LockKey::new(key.group.name()).part(key.number);
-        while let (called, Some(left)) = (clock::now(), until.checked_sub(clock::now())) {
+        loop {
+            let called = clock::now();
+            let Some(left) = until.checked_sub(clock::now()) else { break };
+
             let options = LockOptions::new().timeout(Duration::from_nanos(left)).expire(OWN_LEASE);
             let Ok(guard) = self.locks.acquire_unfenced(name.clone(), &options).await else {
                 sleep(Duration::from_millis(10)).await;
                 continue;
             };
+
             let (_running, reply) = self.link.begin(Begun {
                 kind: Kind::Unfenced,
                 key,
@@ -124,21 +116,28 @@ impl Caller {
                 expire: nanos(OWN_LEASE),
                 is_renewed: true,
             });
+
             // Wait for one slow poll, during which the other callers queue up.
             let _ = reply.await;
         }
     }
 
     async fn execute(&self, plan: Plan, random: &mut ChaCha8Rng) {
-        let options = LockOptions::new().timeout(plan.timeout).expire(plan.expire);
-        let options = options.renew(plan.renew).retain(plan.retain);
         let may_be_fair = self.assignment.work.setup.has_fair_callers && !plan.kind.is_shared();
-        let options =
-            options.hold_at_least(plan.hold_at_least).fair(may_be_fair && random.random());
+        let is_fair = may_be_fair && random.random();
+        let options = LockOptions::new()
+            .timeout(plan.timeout)
+            .expire(plan.expire)
+            .renew(plan.renew)
+            .retain(plan.retain)
+            .hold_at_least(plan.hold_at_least)
+            .fair(is_fair);
+
         let _parked =
             if plan.key.group == Group::Parked { Some(self.park(plan).await) } else { None };
         let key = LockKey::new(plan.key.group.name()).part(plan.key.number);
         let called = clock::now();
+
         let held = match plan.kind {
             Kind::Flight => return self.fly(key, options, plan).await,
             Kind::Combined => return self.combine(options, plan, random).await,
@@ -152,44 +151,13 @@ impl Caller {
             Kind::Escaped => self.escape(key, options, plan, random).await,
             Kind::Leader => self.lead(key, &options, plan).await,
             Kind::Blocking => self.block(key, options, plan).await,
-            Kind::Body => {
-                let (fenced, reckless) = (random.random::<bool>(), random.random_bool(0.2));
-                let body = async |guard: &LockGuard| {
-                    let token = fenced.then(|| guard.token().as_i64());
-                    self.section(guard, token, plan, called, reckless).await;
-                };
-                self.locks.run(key, &options, body).await
-            }
-            Kind::Unfenced => match self.locks.acquire_unfenced(key, &options).await {
-                Ok(guard) => {
-                    self.section(&guard, None, plan, called, random.random_bool(0.2)).await;
-                    end(guard, random).await;
-                    Ok(())
-                }
-                Err(error) => Err(error),
-            },
+            Kind::Body => self.run_body(key, &options, plan, called, random).await,
+            Kind::Unfenced => self.hold_unfenced(key, &options, plan, called, random).await,
             Kind::Guard | Kind::Adopted | Kind::Kept | Kind::Foreign => {
-                match self.locks.acquire(key, &options).await {
-                    Ok(guard) => {
-                        let token = Some(guard.token().as_i64());
-                        // Occasionally a holder writes after it has lost its lock, like a request
-                        // that is still in flight.
-                        let reckless = random.random_bool(0.2);
-                        let adopted = plan.kind == Kind::Adopted;
-                        let first = if adopted { Kind::Guard } else { plan.kind };
-                        let first = Plan { kind: first, ..plan };
-                        self.section(&guard, token, first, called, reckless).await;
-                        if adopted {
-                            self.transfer(guard, options, plan, random).await;
-                        } else {
-                            end(guard.into(), random).await;
-                        }
-                        Ok(())
-                    }
-                    Err(error) => Err(error),
-                }
+                self.hold_guard(key, options, plan, called, random).await
             }
         };
+
         if let Err(error) = held
             && !error.is_lost()
         {
@@ -198,9 +166,72 @@ impl Caller {
     }
 
     pub(super) fn refused(&self, plan: Plan, called: u64, bound: u64, error: &LockError) {
-        let (key, returned) = (plan.key, clock::now());
+        let key = plan.key;
+        let returned = clock::now();
         let reason = if error.is_contended() { "contended".to_owned() } else { error.to_string() };
         self.link.send(&Report::Refused { key, called, returned, bound, reason });
+    }
+
+    async fn run_body(
+        &self,
+        key: LockKey,
+        options: &LockOptions,
+        plan: Plan,
+        called: u64,
+        random: &mut ChaCha8Rng,
+    ) -> Result<(), LockError> {
+        let fenced: bool = random.random();
+        let reckless = random.random_bool(0.2);
+
+        let body = async |guard: &LockGuard| {
+            let token = fenced.then(|| guard.token().as_i64());
+            self.section(guard, token, plan, called, reckless).await;
+        };
+        self.locks.run(key, options, body).await
+    }
+
+    async fn hold_unfenced(
+        &self,
+        key: LockKey,
+        options: &LockOptions,
+        plan: Plan,
+        called: u64,
+        random: &mut ChaCha8Rng,
+    ) -> Result<(), LockError> {
+        let guard = self.locks.acquire_unfenced(key, options).await?;
+
+        let reckless = random.random_bool(0.2);
+        self.section(&guard, None, plan, called, reckless).await;
+
+        end(guard, random).await;
+        Ok(())
+    }
+
+    async fn hold_guard(
+        &self,
+        key: LockKey,
+        options: LockOptions,
+        plan: Plan,
+        called: u64,
+        random: &mut ChaCha8Rng,
+    ) -> Result<(), LockError> {
+        let guard = self.locks.acquire(key, &options).await?;
+        let token = Some(guard.token().as_i64());
+
+        // Occasionally a holder writes after it has lost its lock, like a request
+        // that is still in flight.
+        let reckless = random.random_bool(0.2);
+        let adopted = plan.kind == Kind::Adopted;
+        let kind = if adopted { Kind::Guard } else { plan.kind };
+        let first = Plan { kind, ..plan };
+        self.section(&guard, token, first, called, reckless).await;
+
+        if adopted {
+            self.transfer(guard, options, plan, random).await;
+        } else {
+            end(guard.into(), random).await;
+        }
+        Ok(())
     }
 
     /// `releases`: whether to call `release` instead of dropping the guard.
@@ -216,6 +247,7 @@ impl Caller {
             Kind::Read => self.locks.acquire_read(key, options).await?,
             _ => self.locks.acquire_permit(key, plan.key.group.permits(), options).await?,
         };
+
         self.section_while(|| guard.remaining(), None, plan, called, false).await;
         if releases {
             let _ = guard.release().await;
@@ -236,26 +268,29 @@ impl Caller {
                 async |guard: &LockGuard| self.section(guard, None, plan, called, false).await;
             let _ = self.locks.run(key.clone(), &options, body).await;
         };
-        self.locks
-            .run(key.clone(), &options, async |_| {
-                tokio::join!(inner(), inner());
-            })
-            .await
+
+        let outer = async |_: &LockGuard| {
+            tokio::join!(inner(), inner());
+        };
+        self.locks.run(key.clone(), &options, outer).await
     }
 
     /// Leads for one term. A candidate has no timeout of its own.
     async fn lead(&self, key: LockKey, options: &LockOptions, plan: Plan) -> Result<(), LockError> {
-        let (called, caller) = (clock::now(), self.clone());
+        let called = clock::now();
+        let caller = self.clone();
         let term = async move |guard: &LockGuard| {
             caller.section(guard, Some(guard.token().as_i64()), plan, called, false).await;
             ControlFlow::Break(())
         };
+
         timeout(plan.timeout, self.locks.lead(key, options, term)).await.unwrap_or(Ok(()))
     }
 
     /// Locks on a blocking thread, which keeps running if the caller is cancelled.
     async fn block(&self, key: LockKey, options: LockOptions, plan: Plan) -> Result<(), LockError> {
-        let (caller, runtime) = (self.clone(), Handle::current());
+        let caller = self.clone();
+        let runtime = Handle::current();
         let section = move || {
             let called = clock::now();
             caller.locks.blocking().run(key, &options, |guard| {
@@ -263,6 +298,7 @@ impl Caller {
                 runtime.block_on(caller.section(guard, token, plan, called, false));
             })
         };
+
         tokio::task::spawn_blocking(section).await.unwrap_or(Ok(()))
     }
 
@@ -272,6 +308,7 @@ impl Caller {
         let called = clock::now();
         let plans = [plan.key, Key { number: other, ..plan.key }].map(|key| Plan { key, ..plan });
         let keys = plans.map(|plan| LockKey::new(plan.key.group.name()).part(plan.key.number));
+
         match self.locks.acquire_all(keys.clone(), &options).await {
             Ok(set) => {
                 let section = async |key: &LockKey, plan| {
@@ -280,6 +317,7 @@ impl Caller {
                     self.section(guard, token, plan, called, false).await;
                 };
                 tokio::join!(section(&keys[0], plans[0]), section(&keys[1], plans[1]));
+
                 if releases {
                     let _ = set.release().await;
                 }
@@ -291,8 +329,9 @@ impl Caller {
     async fn fly(&self, key: LockKey, lock: LockOptions, plan: Plan) {
         let called = clock::now();
         let flight = SingleFlight::new().lock(lock).record(TTL);
+
         let compute = async |token: cache_lock::FencingToken| {
-            let (running, response) = self.link.begin(Begun {
+            let (mut running, response) = self.link.begin(Begun {
                 kind: plan.kind,
                 key: plan.key,
                 token: Some(token.as_i64()),
@@ -306,7 +345,7 @@ impl Caller {
                 expire: nanos(plan.expire),
                 is_renewed: false,
             });
-            let mut running = running;
+
             let value = Value {
                 key: plan.key,
                 process: self.assignment.process,
@@ -315,17 +354,38 @@ impl Caller {
                 computed: clock::now(),
                 ttl: nanos(TTL),
             };
+
             if let Some(read) = Running::read(response.await) {
                 sleep(plan.hold.min(Duration::from_millis(20))).await;
                 let _ = running.write(read, 0).await;
             }
             Ok::<_, Infallible>(value)
         };
+
         match self.locks.single_flight_fenced(key, &flight, compute).await {
             Ok(value) => self.link.send(&Report::Landed { key: plan.key, called, value }),
             Err(SingleFlightError::Lock(error)) => self.refused(plan, called, 0, &error),
             Err(SingleFlightError::Compute(never)) => match never {},
         }
+    }
+}
+
+async fn pause_after(plan: Plan, random: &mut ChaCha8Rng) {
+    match random.random_range(0..4) {
+        // Pause, so that the lock goes to the waiters and not to a newcomer.
+        _ if plan.key.group == Group::Slow => {
+            sleep(Duration::from_millis(random.random_range(0..2_000))).await;
+        }
+        _ if plan.key.group == Group::Wide && plan.timeout.is_zero() => {
+            sleep(Duration::from_millis(20)).await;
+        }
+        // With these pauses most waiters are alone, so no other waiter's request makes up
+        // for a lost push.
+        _ if matches!(plan.key.group, Group::Relay | Group::Parked) => {
+            sleep(Duration::from_millis(random.random_range(300..2_000))).await;
+        }
+        0 => sleep(Duration::from_millis(random.random_range(1..8))).await,
+        _ => tokio::task::yield_now().await,
     }
 }
 

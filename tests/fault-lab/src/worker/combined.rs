@@ -66,23 +66,28 @@ impl Caller {
     pub(super) async fn combine(&self, options: LockOptions, plan: Plan, random: &mut ChaCha8Rng) {
         let mut calls = JoinSet::new();
         for _ in 0..random.random_range(1..=4) {
-            let (caller, called) = (self.clone(), clock::now());
-            calls.spawn(Call { caller, options, plan, called }.make(random.random_range(1..=3)));
+            let call = Call { caller: self.clone(), options, plan, called: clock::now() };
+            let items = random.random_range(1..=3);
+            calls.spawn(call.make(items));
         }
+
         calls.join_all().await;
     }
 }
 
 impl Call {
     async fn make(self, items: usize) {
-        let (caller, plan, called) = (self.caller.clone(), self.plan, self.called);
+        let Self { plan, called, .. } = self;
+        let caller = self.caller.clone();
         let items: Vec<Item> = (0..items).map(|_| Item::default()).collect();
+
         let results = match plan.key.group {
             Group::Hot => on_hot_key(self, plan.key.number, items.clone()).await,
             Group::Slow => on_slow_key(self, plan.key.number, items.clone()).await,
             Group::Many => on_many_key(self, plan.key.number, items.clone()).await,
             other => unreachable!("no plan combines calls on {other:?}"),
         };
+
         let mishandling = match results {
             Ok(results) => {
                 let are_own = results.iter().map(Arc::as_ptr).eq(items.iter().map(Arc::as_ptr));
@@ -92,9 +97,11 @@ impl Call {
             Err(error) if error.is_lost() => return,
             Err(error) => {
                 caller.refused(plan, called, bound(called, plan), &error);
-                (!record(&items, || Fate::Refused)).then_some(Mishandling::RefusedButProcessed)
+                let is_recorded = record(&items, || Fate::Refused);
+                (!is_recorded).then_some(Mishandling::RefusedButProcessed)
             }
         };
+
         report(&caller, plan, mishandling);
     }
 
@@ -104,6 +111,7 @@ impl Call {
         if !record(&items, || Fate::Processed) {
             report(caller, plan, Some(Mishandling::RefusedButProcessed));
         }
+
         caller.section(guard, Some(guard.token().as_i64()), plan, called, false).await;
         items
     }
@@ -111,7 +119,12 @@ impl Call {
 
 /// Returns false if one of the items already has a fate.
 fn record(items: &[Item], fate: impl Fn() -> Fate) -> bool {
-    items.iter().all(|item| item.set(fate()).is_ok())
+    for item in items {
+        if item.set(fate()).is_err() {
+            return false;
+        }
+    }
+    true
 }
 
 fn report(caller: &Caller, plan: Plan, mishandling: Option<Mishandling>) {

@@ -63,14 +63,18 @@ impl Caller {
         let outer = Arc::new(Outer::default());
         // The inner bodies must outlast the outer one.
         let plan = Plan { hold: plan.hold + 5 * STEP, ..plan };
-        let [first, second] = [(); 2].map(|()| {
+
+        let mut draw_call = || {
             let on_lost = if random.random() { OnLost::Finish } else { OnLost::Cancel };
             let options = options.reentrant(true).on_lost(on_lost);
             self.clone().inner_call(key.clone(), options, on_lost, plan, Arc::clone(&outer))
-        });
+        };
+        let first = draw_call();
+        let second = draw_call();
         let mut inner = Box::pin(async move {
             tokio::join!(biased; first, second);
         });
+
         let [polls_again, spawns, lingers]: [bool; 3] = random.random();
         let body = async |_: &LockGuard| {
             let _ends = SetOnDrop(&outer.body_has_ended);
@@ -78,6 +82,7 @@ impl Caller {
             if polled.is_ready() || polls_again && timeout(2 * STEP, &mut inner).await.is_ok() {
                 return None;
             }
+
             if !spawns {
                 return Some(inner);
             }
@@ -88,6 +93,7 @@ impl Caller {
             }
             None
         };
+
         let returned = {
             let _ends = SetOnDrop(&outer.call_has_ended);
             self.locks.run(key, &options, body).await?
@@ -110,6 +116,7 @@ impl Caller {
         // begun in time.
         let is_late = AtomicBool::new(false);
         let called = clock::now();
+
         // Returns whether it has run too late.
         let body = async |guard: &LockGuard| {
             if on_lost == OnLost::Finish {
@@ -117,6 +124,7 @@ impl Caller {
                 self.section(guard, None, plan, called, false).await;
                 return starts_late;
             }
+
             loop {
                 self.step(guard, plan);
                 if is_late.load(SeqCst) || clock::now() >= called + nanos(plan.hold) {
@@ -125,6 +133,7 @@ impl Caller {
                 sleep(STEP).await;
             }
         };
+
         let mut call = pin!(self.locks.run(key, &options, body));
         let outcome = poll_fn(|context| {
             is_late.store(outer.call_has_ended.load(SeqCst), SeqCst);
@@ -135,6 +144,7 @@ impl Caller {
             Err(error) if error.is_lost() => false,
             Err(_) => return,
         };
+
         if outer.body_has_ended.load(SeqCst) {
             let finishes = on_lost == OnLost::Finish;
             let escape = Escape { key: plan.key, at: clock::now(), finishes, ran_late };

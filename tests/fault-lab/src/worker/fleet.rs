@@ -92,11 +92,15 @@ impl Caller {
     ) {
         let mut calls = JoinSet::new();
         for _ in 0..random.random_range(1..=3) {
-            let (caller, called) = (self.clone(), clock::now());
-            let call =
-                Call { caller, options, plan, called, body_fails: random.random_bool(FAILING) };
-            calls.spawn(call.make(random.random_range(1..=3)));
+            let caller = self.clone();
+            let called = clock::now();
+            let body_fails = random.random_bool(FAILING);
+            let call = Call { caller, options, plan, called, body_fails };
+
+            let items = random.random_range(1..=3);
+            calls.spawn(call.make(items));
         }
+
         calls.join_all().await;
     }
 
@@ -109,8 +113,10 @@ impl Caller {
 
 impl Call {
     async fn make(self, items: usize) {
-        let (caller, plan, called) = (self.caller.clone(), self.plan, self.called);
+        let Self { plan, called, .. } = self;
+        let caller = self.caller.clone();
         let items: Vec<Id> = (0..items).map(|_| caller.next_id()).collect();
+
         let results = match plan.key.group {
             Group::Hot => on_hot_key(self, plan.key.number, items.clone()).await,
             Group::Slow => on_slow_key(self, plan.key.number, items.clone()).await,
@@ -118,6 +124,7 @@ impl Call {
             other => unreachable!("no plan has fleet groups on {other:?}"),
         };
         let returned = clock::now();
+
         let ending = match results {
             Ok(receipts) => Ending::Results(receipts),
             Err(Error::Lock(error)) if !error.may_have_taken_effect() => {
@@ -128,6 +135,7 @@ impl Call {
             }
             Err(error) => Ending::Failed(error.to_string()),
         };
+
         let call = FleetCall { key: plan.key, items, called, returned, ending };
         caller.link.send(&Report::FleetCall(call));
     }
@@ -138,8 +146,10 @@ impl Call {
         let Self { ref caller, plan, called, body_fails, .. } = *self;
         let id = caller.next_id();
         let receipts = items.iter().map(|&item| Receipt { item, group: id }).collect();
+
         let group = FleetGroup { id, key: plan.key, at: clock::now(), items };
         caller.link.send(&Report::FleetGroup(group));
+
         caller.section(guard, Some(guard.token().as_i64()), plan, called, false).await;
         if body_fails { Err(Error::Body) } else { Ok(receipts) }
     }

@@ -46,10 +46,12 @@ impl IdlePeriods {
                 self.change_stage(Stage::Working, Stage::Paused);
                 wait_until_clean(&self.managers, PAUSING).await;
             }
+
             let used = used.get_or_insert_with(|| self.connect_lazy());
             self.idle(step, &tags, used, &mut orders).await;
             self.change_stage(Stage::Paused, Stage::Working);
         }
+
         if let Some(used) = used {
             used.shutdown().await;
         }
@@ -66,9 +68,11 @@ impl IdlePeriods {
         let key = |tag: &str, name: &str| format!("idle:{{{tag}}}:{process}:{step}:{name}");
         let unused = builder().connect(self.url()).await;
         let busy = self.connect_lazy();
+
         // Only the tries after the change are judged.
         let _ = lock_once(used, key(&tags.moving, "before")).await;
         self.link.send(&Report::Done { step, tries: Vec::new() });
+
         let order = loop {
             let _ = lock_once(&busy, key(&tags.staying, "during")).await;
             tokio::select! {
@@ -76,18 +80,21 @@ impl IdlePeriods {
                 () = sleep(BUSY_PAUSE) => {}
             }
         };
+
         let new = self.connect_lazy();
         if let Some(Order::Try { step }) = order {
             let first_try = async |idler, locks: Result<&LockManager, &LockError>| {
                 let called = clock::now();
                 let failure = match locks {
                     Ok(locks) => {
-                        lock_once(locks, key(&tags.moving, &format!("{idler:?}"))).await.err()
+                        let key = key(&tags.moving, &format!("{idler:?}"));
+                        lock_once(locks, key).await.err()
                     }
                     Err(error) => Some(format!("it could not connect before the change: {error}")),
                 };
                 FirstTry { process, idler, called, returned: clock::now(), failure }
             };
+
             let tries = tokio::join!(
                 first_try(Idler::Used, Ok(used)),
                 first_try(Idler::Unused, unused.as_ref()),
@@ -96,6 +103,7 @@ impl IdlePeriods {
             );
             self.link.send(&Report::Done { step, tries: <[_; 4]>::from(tries).to_vec() });
         }
+
         for locks in [busy, new].into_iter().chain(unused) {
             locks.shutdown().await;
         }
@@ -136,6 +144,8 @@ fn builder() -> LockManagerBuilder {
 /// Tries a lock and releases it. Returns why it was not acquired.
 async fn lock_once(locks: &LockManager, key: String) -> Result<(), String> {
     let guard = locks.try_acquire(key, &OPTIONS).await.map_err(|error| error.to_string())?;
-    let _ = guard.ok_or("the lock is taken")?.release().await;
+    let guard = guard.ok_or("the lock is taken")?;
+
+    let _ = guard.release().await;
     Ok(())
 }

@@ -15,12 +15,15 @@ impl Caller {
         let key = LockKey::new(plan.key.group.name()).part(plan.key.number);
         let options = LockOptions::new().timeout(plan.timeout * 10).expire(plan.expire);
         let _holder = self.locks.acquire(key.clone(), &options).await;
+
         let waiter = |_| {
-            let (locks, key) = (self.locks.clone(), key.clone());
+            let locks = self.locks.clone();
+            let key = key.clone();
             Box::pin(async move { drop(locks.acquire(key, &options).await) })
         };
-        let mut context = Context::from_waker(Waker::noop());
+
         let mut waiters: Vec<_> = (0..PARKED).map(waiter).collect();
+        let mut context = Context::from_waker(Waker::noop());
         waiters.retain_mut(|waiter| waiter.as_mut().poll(&mut context).is_pending());
         waiters
     }

@@ -42,11 +42,9 @@ impl Plan {
         let ms = Duration::from_millis;
         let time = ms(random.random_range(100..200));
         let kinds = [Kind::Guard, Kind::Unfenced, Kind::Body, Kind::Blocking];
-        let (kind, hold, hold_at_least) = if number < KEPT_RELAYS {
-            (Kind::Kept, Duration::ZERO, time)
-        } else {
-            (kinds[random.random_range(0..kinds.len())], time, Duration::ZERO)
-        };
+        let is_kept = number < KEPT_RELAYS;
+        let kind = if is_kept { Kind::Kept } else { kinds[random.random_range(0..kinds.len())] };
+
         Self {
             kind,
             key: Key { group: Group::Relay, number },
@@ -54,8 +52,8 @@ impl Plan {
             timeout: ms(3_000),
             renew: true,
             retain: Duration::ZERO,
-            hold_at_least,
-            hold,
+            hold_at_least: if is_kept { time } else { Duration::ZERO },
+            hold: if is_kept { Duration::ZERO } else { time },
             cancel: None,
         }
     }
@@ -74,7 +72,8 @@ impl Plan {
     pub(super) fn behind_parked(process: u16, random: &mut ChaCha8Rng) -> Self {
         let key = Key { group: Group::Parked, number: process.into() };
         // It lasts long enough to need a renewal.
-        let (timeout, hold) = (Duration::from_millis(1_500), Duration::from_millis(600));
+        let timeout = Duration::from_millis(1_500);
+        let hold = Duration::from_millis(600);
         Self { key, timeout, hold, ..Self::relay(KEPT_RELAYS, random) }
     }
 
@@ -82,36 +81,27 @@ impl Plan {
     pub(super) fn draw(assignment: &Assignment, slow: bool, random: &mut ChaCha8Rng) -> Self {
         let kind = assignment.work.sections.choose(random).filter(|_| !slow);
         let is_quorum = store::named(&assignment.store).is_some_and(StoreEntry::is_quorum);
+
         loop {
             let plan = Self::draw_any(assignment, slow, random);
             if is_quorum && (plan.key.group == Group::Long || !plan.kind.works_on_quorum()) {
                 continue;
             }
+
             // The few hot keys would bound the number of sections, but fleet groups span processes
             // only on a contended key.
             let is_rare = plan.key.group == Group::Hot && plan.kind != Kind::Fleet;
-            if kind.is_none_or(|kind| plan.kind == *kind && (!is_rare || random.random_bool(0.1))) {
+            let Some(kind) = kind else { return plan };
+            if plan.kind == *kind && (!is_rare || random.random_bool(0.1)) {
                 return plan;
             }
         }
     }
 
     fn draw_any(assignment: &Assignment, slow: bool, random: &mut ChaCha8Rng) -> Self {
-        let Assignment { ref work, process, .. } = *assignment;
-        let (group, keys) = match random.random_range(0..100) {
-            _ if slow => (Group::Slow, work.slow),
-            0..40 => (Group::Hot, work.hot),
-            40..50 => (Group::Pair, PAIRED),
-            50..75 => (Group::Many, work.many),
-            75..88 => (Group::Long, work.long),
-            _ => (Group::Flight, work.flights),
-        };
-        let mut number = random.random_range(0..keys.max(1));
-        if group == Group::Many && random.random() {
-            // A process comes back to some keys more often than others do, and retains them.
-            number = (number / SHARES * SHARES + u32::from(process) % SHARES).min(keys.max(1) - 1);
-        }
-        let key = Key { group, number };
+        let key = draw_key(assignment, slow, random);
+        let Key { group, number } = key;
+
         let ms = Duration::from_millis;
         let expire = match group {
             Group::Long => ms(LONG_LEASE),
@@ -123,6 +113,7 @@ impl Plan {
         let timeout =
             if slow { ms(3_000) } else { ms([0, 50, 400, 2_000][random.random_range(0..4)]) };
         let renew = random.random_bool(if slow { 0.4 } else { 0.8 });
+
         let retain = match random.random_range(0..3) {
             0 => ms(random.random_range(1..=200)),
             _ => Duration::ZERO,
@@ -131,6 +122,7 @@ impl Plan {
             0 | 1 if group == Group::Many && retain.is_zero() => ms(random.random_range(1..=30)),
             _ => Duration::ZERO,
         };
+
         let hold = match random.random_range(0..1_000) {
             _ if group == Group::Long => ms(random.random_range(0..3)),
             // The lease is renewed several times, or runs out and another holder follows.
@@ -139,39 +131,77 @@ impl Plan {
             20..200 => ms(1),
             _ => Duration::ZERO,
         };
-        // Half of the cancellations come in the first millisecond, when the request is often in
-        // flight.
-        let latest = if random.random() { 300 } else { 20_000 };
-        let cancel =
-            random.random_bool(0.1).then(|| Duration::from_micros(random.random_range(0..latest)));
-        let kind = match (group, random.random_range(0..100)) {
-            (Group::Flight, _) => Kind::Flight,
-            (Group::Pair, _) => Kind::Set,
-            _ if !hold_at_least.is_zero() => Kind::Kept,
-            (Group::Hot | Group::Many, 0..17) => Kind::Adopted,
-            // The record of an abandoned ticket would still be there at the end of the run.
-            (Group::Long, 0..34) if assignment.same_commit => Kind::Adopted,
-            (Group::Hot | Group::Many, 17..34) => Kind::Leader,
-            (_, 34..51) => Kind::Blocking,
-            (_, 51..66) => Kind::Unfenced,
-            (_, 66..84) => Kind::Body,
-            _ => Kind::Guard,
-        };
-        let kind = match (kind, random.random_range(0..10)) {
-            (Kind::Flight | Kind::Set | Kind::Kept, _) => kind,
-            (_, 4) if assignment.same_commit && group != Group::Long => Kind::Fleet,
-            (_, 4..) => kind,
-            (_, 0) if assignment.same_commit && random.random() => Kind::Escaped,
-            (_, 0) => Kind::Reentrant,
-            (_, 1) => Kind::Permit,
-            (_, 2) if assignment.same_commit && group != Group::Long && random.random() => {
-                Kind::Combined
-            }
-            _ => Kind::Read,
-        };
+
+        let cancel = draw_cancel(random);
+        let kind = draw_kind(assignment, group, hold_at_least, random);
+
         // A group has the lease of one of its calls, and reports that of another.
         let expire = if kind.is_group() && !slow { ms(1_000) } else { expire };
         let retain = if kind.is_shared() { Duration::ZERO } else { retain };
         Self { kind, key, expire, timeout, renew, retain, hold_at_least, hold, cancel }
+    }
+}
+
+fn draw_key(assignment: &Assignment, slow: bool, random: &mut ChaCha8Rng) -> Key {
+    let Assignment { ref work, process, .. } = *assignment;
+    let (group, keys) = match random.random_range(0..100) {
+        _ if slow => (Group::Slow, work.slow),
+        0..40 => (Group::Hot, work.hot),
+        40..50 => (Group::Pair, PAIRED),
+        50..75 => (Group::Many, work.many),
+        75..88 => (Group::Long, work.long),
+        _ => (Group::Flight, work.flights),
+    };
+
+    let mut number = random.random_range(0..keys.max(1));
+    if group == Group::Many && random.random() {
+        // A process comes back to some keys more often than others do, and retains them.
+        number = (number / SHARES * SHARES + u32::from(process) % SHARES).min(keys.max(1) - 1);
+    }
+    Key { group, number }
+}
+
+fn draw_cancel(random: &mut ChaCha8Rng) -> Option<Duration> {
+    // Half of the cancellations come in the first millisecond, when the request is often in
+    // flight.
+    let latest = if random.random() { 300 } else { 20_000 };
+    if !random.random_bool(0.1) {
+        return None;
+    }
+
+    Some(Duration::from_micros(random.random_range(0..latest)))
+}
+
+fn draw_kind(
+    assignment: &Assignment,
+    group: Group,
+    hold_at_least: Duration,
+    random: &mut ChaCha8Rng,
+) -> Kind {
+    let kind = match (group, random.random_range(0..100)) {
+        (Group::Flight, _) => Kind::Flight,
+        (Group::Pair, _) => Kind::Set,
+        _ if !hold_at_least.is_zero() => Kind::Kept,
+        (Group::Hot | Group::Many, 0..17) => Kind::Adopted,
+        // The record of an abandoned ticket would still be there at the end of the run.
+        (Group::Long, 0..34) if assignment.same_commit => Kind::Adopted,
+        (Group::Hot | Group::Many, 17..34) => Kind::Leader,
+        (_, 34..51) => Kind::Blocking,
+        (_, 51..66) => Kind::Unfenced,
+        (_, 66..84) => Kind::Body,
+        _ => Kind::Guard,
+    };
+
+    match (kind, random.random_range(0..10)) {
+        (Kind::Flight | Kind::Set | Kind::Kept, _) => kind,
+        (_, 4) if assignment.same_commit && group != Group::Long => Kind::Fleet,
+        (_, 4..) => kind,
+        (_, 0) if assignment.same_commit && random.random() => Kind::Escaped,
+        (_, 0) => Kind::Reentrant,
+        (_, 1) => Kind::Permit,
+        (_, 2) if assignment.same_commit && group != Group::Long && random.random() => {
+            Kind::Combined
+        }
+        _ => Kind::Read,
     }
 }

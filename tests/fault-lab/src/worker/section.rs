@@ -64,6 +64,7 @@ impl Caller {
             is_renewed: plan.renew && !plan.kind.is_group() && plan.kind != Kind::Escaped,
         });
         let Some(read) = Running::read(response.await) else { return };
+
         let until = clock::now() + nanos(plan.hold);
         loop {
             let now = clock::now();
@@ -76,9 +77,12 @@ impl Caller {
             if now >= until {
                 break;
             }
-            sleep(Duration::from_nanos(until - now).min(Duration::from_millis(50))).await;
+
+            let left = Duration::from_nanos(until - now);
+            sleep(left.min(Duration::from_millis(50))).await;
             running.claim(valid_until(&remaining));
         }
+
         if !plan.kind.is_shared() {
             let _ = running.write(read, valid_until(&remaining)).await;
         }

@@ -51,7 +51,9 @@ impl Tasks {
     {
         let slowdown = Arc::clone(&self.slowdown);
         self.runtime.spawn(async move {
-            let (mut task, mut delay) = (pin!(task), pin!(None));
+            let mut task = pin!(task);
+            let mut delay = pin!(None);
+
             poll_fn(|context| -> Poll<F::Output> {
                 if delay.is_none() {
                     delay.set(slowdown.delay());
@@ -59,6 +61,7 @@ impl Tasks {
                 if let Some(delay) = delay.as_mut().as_pin_mut() {
                     ready!(delay.poll(context));
                 }
+
                 delay.set(None);
                 task.as_mut().poll(context)
             })
@@ -82,11 +85,13 @@ mod tests {
     async fn each_poll_of_a_slow_task_is_delayed() {
         let tasks = Tasks::on(Handle::current());
         tasks.slow_down(30, u64::MAX);
+
         let task = tasks.spawn(async {
             let first = clock::now();
             tokio::task::yield_now().await;
             clock::now() - first
         });
+
         assert!(task.await.expect("it does not panic") >= clock::millis(30));
     }
 }

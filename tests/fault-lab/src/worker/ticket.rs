@@ -32,7 +32,12 @@ impl Caller {
         random: &mut ChaCha8Rng,
     ) {
         let is_cancelled = self.assignment.same_commit && random.random_bool(CANCELLED);
-        let cancel = is_cancelled.then(|| Duration::from_millis(random.random_range(0..3)));
+        let cancel = if is_cancelled {
+            Some(Duration::from_millis(random.random_range(0..3)))
+        } else {
+            None
+        };
+
         let caller = self.clone();
         let transfer = async move {
             let called = clock::now();
@@ -40,18 +45,21 @@ impl Caller {
                 Some(Ok(ticket)) => caller.adopt(&ticket.to_string(), options, plan, called).await,
                 Some(Err(error)) if error.is_lost() => {}
                 Some(Err(_)) | None if caller.assignment.same_commit => {
-                    let (key, process) = (plan.key, caller.assignment.process);
-                    caller.link.send(&Report::Abandoned(Abandoned { key, process, called }));
+                    let process = caller.assignment.process;
+                    let ticket = Abandoned { key: plan.key, process, called };
+                    caller.link.send(&Report::Abandoned(ticket));
                 }
                 Some(Err(_)) | None => {}
             }
         };
+
         let _ = self.tasks.spawn(transfer).await;
     }
 
     async fn adopt(&self, ticket: &str, options: LockOptions, plan: Plan, mut called: u64) {
         let Ok(ticket) = ticket.parse() else { return };
         let expires = called + nanos(plan.expire);
+
         let guard = loop {
             match self.locks.adopt(&ticket, &options).await {
                 Ok(guard) => break guard,
@@ -63,6 +71,7 @@ impl Caller {
             // The timeout applies to each call, not to all retries together.
             called = clock::now();
         };
+
         self.section(&guard, Some(guard.token().as_i64()), plan, called, false).await;
         let _ = guard.release().await;
     }
@@ -76,9 +85,12 @@ async fn into_ticket(
 ) -> Option<Result<LockTicket, LockError>> {
     let mut call = pin!(guard.into_ticket());
     let Some(time) = cancel else { return Some(call.await) };
-    if let Poll::Ready(ticket) = poll_fn(|context| Poll::Ready(call.as_mut().poll(context))).await {
+
+    let polled = poll_fn(|context| Poll::Ready(call.as_mut().poll(context))).await;
+    if let Poll::Ready(ticket) = polled {
         return Some(ticket);
     }
+
     if !time.is_zero() {
         sleep(time).await;
     }

@@ -27,13 +27,16 @@ enum Server {
 
 impl Addresses {
     pub(super) fn vacate(&mut self, port: u16, successor: Successor) {
-        let (settings, started) = (|| RedisServer::builder().port(port), clock::now());
+        let started = clock::now();
+        let settings = || RedisServer::builder().port(port);
         let server = match successor {
             Successor::Nobody => None,
             Successor::Standalone => Some(Server::Standalone(settings().start())),
             Successor::OtherCluster => Some(Server::Cluster(Cluster::with(1, 0, settings))),
         };
-        self.vacant.push_back((port, server.map(|server| Occupant { server, started })));
+
+        let occupant = server.map(|server| Occupant { server, started });
+        self.vacant.push_back((port, occupant));
     }
 
     /// The settings of a new node. It takes a vacant address if there is one, so that most of the
@@ -41,30 +44,39 @@ impl Addresses {
     /// stranger.
     pub(super) fn new_node(&mut self) -> RedisBuilder {
         let Some((port, occupant)) = self.vacant.pop_front() else { return node_settings() };
-        self.stopped.extend(occupant.map(Occupant::stop));
+        if let Some(occupant) = occupant {
+            self.stopped.push(occupant.stop());
+        }
+
         node_settings().port(port)
     }
 
     pub(super) fn stop_strangers(&mut self) -> Vec<Stranger> {
-        let running = self.vacant.iter_mut().filter_map(|(_, occupant)| occupant.take());
-        self.stopped.extend(running.map(Occupant::stop));
+        for (_, occupant) in &mut self.vacant {
+            if let Some(occupant) = occupant.take() {
+                self.stopped.push(occupant.stop());
+            }
+        }
+
         mem::take(&mut self.stopped)
     }
 }
 
 impl Occupant {
     fn stop(self) -> Stranger {
-        let (server, is_cluster) = match &self.server {
-            Server::Standalone(server) => (server, false),
-            Server::Cluster(cluster) => (&cluster.nodes()[0], true),
+        let server = match &self.server {
+            Server::Standalone(server) => server,
+            Server::Cluster(cluster) => &cluster.nodes()[0],
         };
+
         // The server never saves, so this counts from its start.
         let info = server.cli(&["INFO", "persistence"]);
         let writes =
             info.lines().find_map(|line| line.strip_prefix("rdb_changes_since_last_save:"));
+
         Stranger {
             port: server.port(),
-            is_cluster,
+            is_cluster: matches!(self.server, Server::Cluster(_)),
             started: self.started,
             // Each connection for requests begins with a `PUBLISH`.
             connections: server.calls("publish"),
@@ -85,10 +97,12 @@ mod tests {
                 let port = RedisServer::start().port();
                 addresses.vacate(port, successor);
             }
+
             let client = redis::Client::open(("127.0.0.1", addresses.vacant[0].0));
             let mut connection =
                 client.and_then(|client| client.get_connection()).expect("it runs");
             redis::pipe().set("room", 1).del("room").exec(&mut connection).expect("it is writable");
+
             // The first stranger has to go for a new node, and still counts.
             drop(addresses.new_node());
             let writes: Vec<_> = addresses.stop_strangers().iter().map(|one| one.writes).collect();

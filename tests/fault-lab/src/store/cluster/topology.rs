@@ -25,6 +25,7 @@ impl Nodes {
             Fault::ReplacePrimary(change) => shard_tag(change),
             _ => return None,
         };
+
         let port = |tag| self.cluster.primary(self.cluster.slot(tag)).port();
         let staying = SHARD_TAGS.into_iter().find(|tag| port(tag) != port(moving));
         let staying = staying.expect("there are several shards");
@@ -33,6 +34,7 @@ impl Nodes {
 
     pub(super) fn scale_out(&mut self, change: Change) {
         let scaled = self.prepare(SCALED_TAG, change);
+
         // Few slots, since each takes several commands, but those that have the most requests.
         let groups = [Group::Hot, Group::Slow, Group::Pair, Group::Flight].map(|group| (group, 2));
         let keys = groups.into_iter().chain([(Group::Relay, RELAYS / 3)]);
@@ -42,27 +44,33 @@ impl Nodes {
             .map(|key| self.cluster.slot(&format!("{}{key}", self.prefix)))
             .chain([scaled])
             .collect();
+
         let nodes = iter::repeat_with(|| self.addresses.new_node()).take(1 + REPLICAS);
         self.cluster.add_shard(nodes, &slots);
     }
 
     pub(super) fn scale_in(&mut self, change: Change) {
-        let (slot, heir) = (self.prepare(SCALED_TAG, change), self.cluster.slot(shard_tag(change)));
+        let slot = self.prepare(SCALED_TAG, change);
+        let heir = self.cluster.slot(shard_tag(change));
+        let ports = self.cluster.remove_shard(slot, heir);
+
         let successors = iter::once(change.successor).chain(iter::repeat(Successor::Nobody));
-        for (port, successor) in self.cluster.remove_shard(slot, heir).into_iter().zip(successors) {
+        for (port, successor) in ports.into_iter().zip(successors) {
             self.addresses.vacate(port, successor);
         }
     }
 
     pub(super) fn replace_primary(&mut self, change: Change) {
         let slot = self.prepare(shard_tag(change), change);
-        let port = self.cluster.replace_primary(slot, self.addresses.new_node());
+        let node = self.addresses.new_node();
+        let port = self.cluster.replace_primary(slot, node);
         self.addresses.vacate(port, change.successor);
     }
 
     /// Returns the tag's slot.
     fn prepare(&mut self, tag: &str, change: Change) -> usize {
         self.calm_down();
+
         let slot = self.cluster.slot(tag);
         if change.paused != Paused::None {
             // As a server's idle timeout does. A connection that closed only with the node would
