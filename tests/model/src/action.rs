@@ -3,7 +3,7 @@
 use crate::{
     config::{Broken, Config},
     message::{Request, Token},
-    state::{Health, Inbox, Manager, Phase, Record, World},
+    state::{Health, Inbox, Lease, Manager, Phase, Record, World},
 };
 
 /// One step. Its first number is the index of the manager that it affects.
@@ -154,6 +154,7 @@ pub(crate) fn collect(config: &Config, world: &World, actions: &mut Vec<Action>)
             faults(config, id, manager, actions);
         }
     }
+
     let is_foreign = |record: Record| record.token == Token::FOREIGN;
     if world.server.lock.is_some_and(is_foreign) && world.ghost.kept == 0 {
         actions.push(Action::ForeignEnds);
@@ -164,6 +165,7 @@ pub(crate) fn collect(config: &Config, world: &World, actions: &mut Vec<Action>)
     if config.fair && !world.server.next_is_oldest && !world.server.waiting.is_empty() {
         actions.push(Action::Age);
     }
+
     ticks(config, world, actions);
 }
 
@@ -171,12 +173,14 @@ fn by_itself(config: &Config, world: &World, id: u8, manager: &Manager, actions:
     if manager.health != Health::Up {
         return;
     }
+
     if manager.to_come > 0 {
         actions.push(Action::Arrive(id));
     }
     if manager.queue > 0 && world.budget.cancels > 0 {
         actions.push(Action::Cancel(id));
     }
+
     match manager.phase {
         Phase::Registered { timer: Some(0), .. }
         | Phase::Yielded { timer: 0 }
@@ -185,27 +189,30 @@ fn by_itself(config: &Config, world: &World, id: u8, manager: &Manager, actions:
             actions.push(Action::TryEarly(id));
         }
         Phase::Holding(lease) if lease.validity == 0 => actions.push(Action::Lose(id)),
-        Phase::Holding(lease) => {
-            actions.push(Action::End(id));
-            if manager.queue > 0
-                && !lease.keeps
-                && (lease.has_fencing_token()
-                    || !manager.leader_needs_fencing_token(config)
-                    || config.breaks(Broken::HandOverWithoutNumber))
-            {
-                actions.push(Action::HandOver(id));
-            }
-            if world.budget.yields > 0 && !lease.keeps {
-                actions.push(Action::Yield(id));
-            }
-            if world.budget.retains > 0 && !lease.keeps && may_retain(config, manager) {
-                actions.push(Action::Retain(id));
-            }
-            if world.budget.renewals > 0 && lease.validity < config.validity(config.times.expire) {
-                actions.push(Action::Renew(id));
-            }
-        }
+        Phase::Holding(lease) => in_section(config, world, id, lease, actions),
         _ => {}
+    }
+}
+
+fn in_section(config: &Config, world: &World, id: u8, lease: Lease, actions: &mut Vec<Action>) {
+    let manager = &world.managers[usize::from(id)];
+    let suits_next_waiter = lease.has_fencing_token()
+        || !manager.leader_needs_fencing_token(config)
+        || config.breaks(Broken::HandOverWithoutNumber);
+
+    actions.push(Action::End(id));
+    if manager.queue > 0 && !lease.keeps && suits_next_waiter {
+        actions.push(Action::HandOver(id));
+    }
+    if world.budget.yields > 0 && !lease.keeps {
+        actions.push(Action::Yield(id));
+    }
+    if world.budget.retains > 0 && !lease.keeps && may_retain(config, manager) {
+        actions.push(Action::Retain(id));
+    }
+
+    if world.budget.renewals > 0 && lease.validity < config.validity(config.times.expire) {
+        actions.push(Action::Renew(id));
     }
 }
 
@@ -224,20 +231,24 @@ fn on_the_way(id: u8, manager: &Manager, actions: &mut Vec<Action>) {
             actions.push(Action::Overtake(id));
         }
     }
+
     if !manager.late.is_empty() {
         actions.push(Action::ServeLate(id));
     } else if !manager.strays.is_empty() && manager.connected && manager.health == Health::Up {
         // A forget that is executed before the late request has no effect.
         actions.push(Action::ForgetAgain(id));
     }
+
     if manager.inbox == Inbox::Stale {
         actions.push(Action::DropInbox(id));
     }
+
     match manager.health {
         Health::Up => {
             if manager.stalled {
                 return;
             }
+
             if manager.flights.first().is_some_and(|flight| flight.reply.is_some()) {
                 actions.push(Action::Reply(id));
             }
@@ -257,8 +268,10 @@ pub(crate) fn overtaking(manager: &Manager) -> Option<(usize, usize)> {
     let open = |wanted: &dyn Fn(Request) -> bool| {
         manager.flights.iter().position(|flight| flight.reply.is_none() && wanted(flight.request))
     };
+
     let pass = open(&|request| matches!(request, Request::Pass { .. }))?;
     let Request::Pass { token: old, .. } = manager.flights[pass].request else { return None };
+
     let ends = |request| match request {
         Request::Release { token, .. } | Request::Keep { token } => token == old,
         _ => false,
@@ -272,6 +285,7 @@ fn faults(config: &Config, id: u8, manager: &Manager, actions: &mut Vec<Action>)
     if kinds.lost_push {
         actions.extend((0..manager.pushes.len()).map(|push| Action::LosePush(id, push)));
     }
+
     let unserved = manager.flights.iter().filter(|flight| flight.reply.is_none()).count();
     if kinds.cut && manager.connected {
         actions.extend((0..=unserved).map(|late| Action::Cut(id, late)));
@@ -279,6 +293,7 @@ fn faults(config: &Config, id: u8, manager: &Manager, actions: &mut Vec<Action>)
     if kinds.stall && manager.connected && !manager.stalled {
         actions.push(Action::Stall(id));
     }
+
     if manager.health == Health::Up {
         if kinds.crash {
             actions.extend((0..=unserved).map(|late| Action::Crash(id, late)));
@@ -301,6 +316,7 @@ fn ticks(config: &Config, world: &World, actions: &mut Vec<Action>) {
     if !counted || world.managers.iter().any(is_due) {
         return;
     }
+
     let slow = world.managers.iter().any(is_awaited);
     if slow {
         if config.kinds.slow && world.budget.faults > 0 {
@@ -308,6 +324,7 @@ fn ticks(config: &Config, world: &World, actions: &mut Vec<Action>) {
         }
         return;
     }
+
     actions.push(Action::Tick);
     if world.budget.lags > 0 && world.budget.faults > 0 {
         let live = (0..).zip(&world.managers).filter(|(_, m)| m.health != Health::Crashed);
@@ -329,6 +346,7 @@ fn is_awaited(manager: &Manager) -> bool {
     if manager.stalled {
         return false;
     }
+
     let up = manager.health == Health::Up;
     manager.flights.iter().any(|flight| up || flight.reply.is_none())
         || up && (!manager.connected || !manager.pushes.is_empty())

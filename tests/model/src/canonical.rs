@@ -80,6 +80,7 @@ fn close_gaps(world: &mut World, gap: u16) {
     each_fencing_token(world, &mut |fencing_token| fencing_tokens.push(*fencing_token));
     fencing_tokens.sort_unstable();
     fencing_tokens.dedup();
+
     let mut closed = Vec::with_capacity(fencing_tokens.len());
     let mut next = 0;
     let mut last = 0;
@@ -88,6 +89,7 @@ fn close_gaps(world: &mut World, gap: u16) {
         last = fencing_token;
         closed.push(next);
     }
+
     each_fencing_token(world, &mut |fencing_token| {
         if let Ok(place) = fencing_tokens.binary_search(fencing_token) {
             *fencing_token = closed[place];
@@ -100,11 +102,13 @@ fn rename_tokens(world: &mut World) {
     each_token(world, &mut |token| tokens.push(*token));
     tokens.sort_unstable();
     tokens.dedup();
+
     each_token(world, &mut |token| {
         let older = |other: &&Token| other.manager == token.manager && other.serial < token.serial;
         let rank = tokens.iter().filter(older).count();
         token.serial = u16::try_from(rank).unwrap_or(u16::MAX);
     });
+
     for manager in &mut world.managers {
         // The next token only has to be new, so the counter's value does not matter.
         manager.serial = 0;
@@ -123,45 +127,60 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
         time: _,
         epoch: _,
     } = server;
+
     if let Some(Record { token, kept_for, .. }) = lock {
         visit(token);
-        kept_for.iter_mut().for_each(&mut *visit);
+        if let Some(token) = kept_for {
+            visit(token);
+        }
     }
-    waiting.iter_mut().for_each(&mut *visit);
+    for token in waiting {
+        visit(token);
+    }
+
     for manager in managers {
-        let Manager { phase, flights, late, unsent, strays, pushes, .. } = manager;
-        strays.iter_mut().for_each(&mut *visit);
-        match phase {
-            Phase::Idle | Phase::Yielded { .. } => {}
-            Phase::Requesting { token, .. }
-            | Phase::Registered { token, .. }
-            | Phase::Holding(Lease { token, .. })
-            | Phase::Retaining { lease: Lease { token, .. }, .. }
-            | Phase::Releasing { token, .. }
-            | Phase::Keeping { token } => visit(token),
-            Phase::Passing { old, new, .. } => {
-                visit(old);
+        each_token_of_manager(manager, visit);
+    }
+}
+
+fn each_token_of_manager(manager: &mut Manager, visit: &mut impl FnMut(&mut Token)) {
+    let Manager { phase, flights, late, unsent, strays, pushes, .. } = manager;
+    for token in strays {
+        visit(token);
+    }
+
+    match phase {
+        Phase::Idle | Phase::Yielded { .. } => {}
+        Phase::Requesting { token, .. }
+        | Phase::Registered { token, .. }
+        | Phase::Holding(Lease { token, .. })
+        | Phase::Retaining { lease: Lease { token, .. }, .. }
+        | Phase::Releasing { token, .. }
+        | Phase::Keeping { token } => visit(token),
+        Phase::Passing { old, new, .. } => {
+            visit(old);
+            visit(new);
+        }
+    }
+
+    let requests = flights.iter_mut().map(|flight| &mut flight.request);
+    for request in requests.chain(late).chain(unsent) {
+        match request {
+            Request::Set { token, .. }
+            | Request::Acquire { token, .. }
+            | Request::Release { token, .. }
+            | Request::Keep { token }
+            | Request::Extend { token, .. }
+            | Request::Forget { token } => visit(token),
+            Request::Pass { token, new, .. } => {
+                visit(token);
                 visit(new);
             }
         }
-        let requests = flights.iter_mut().map(|flight| &mut flight.request);
-        for request in requests.chain(late).chain(unsent) {
-            match request {
-                Request::Set { token, .. }
-                | Request::Acquire { token, .. }
-                | Request::Release { token, .. }
-                | Request::Keep { token }
-                | Request::Extend { token, .. }
-                | Request::Forget { token } => visit(token),
-                Request::Pass { token, new, .. } => {
-                    visit(token);
-                    visit(new);
-                }
-            }
-        }
-        for Push::Grant(token) | Push::Demand(token) | Push::Yielded(token) in pushes {
-            visit(token);
-        }
+    }
+
+    for Push::Grant(token) | Push::Demand(token) | Push::Yielded(token) in pushes {
+        visit(token);
     }
 }
 
@@ -178,7 +197,11 @@ fn each_fencing_token(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
         epoch: _,
     } = server;
     let Ghost { top, used, .. } = ghost;
-    [time, top, used].into_iter().chain(fence).for_each(&mut *visit);
+
+    for fencing_token in [time, top, used].into_iter().chain(fence) {
+        visit(fencing_token);
+    }
+
     let mut both = |Block { low, high }: &mut Block| {
         visit(low);
         visit(high);

@@ -14,6 +14,7 @@ impl Display for State {
         if self.world.ghost.idle > 0 {
             write!(f, "  (free and wanted for {})", self.world.ghost.idle)?;
         }
+
         for (id, manager) in self.world.managers.iter().enumerate() {
             write!(f, "\n    m{id} {manager}")?;
         }
@@ -30,10 +31,12 @@ impl Display for Server {
                 write!(f, "L {token}{mark} for {ttl} ({claim:?})")?;
             }
         }
+
         match self.fence {
             None => write!(f, "  F -")?,
             Some(fence) => write!(f, "  F {fence}")?,
         }
+
         write!(f, "  time {}  W [", self.time)?;
         each(f, &self.waiting)?;
         write!(f, "] for {}", self.waiting_ttl)
@@ -43,6 +46,7 @@ impl Display for Server {
 impl Display for Manager {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         write!(f, "{}, {} to come, {} queued", self.phase, self.to_come, self.queue)?;
+
         if self.health != Health::Up {
             write!(f, ", {:?}", self.health)?;
         }
@@ -55,6 +59,7 @@ impl Display for Manager {
         if self.inbox != Inbox::Live {
             write!(f, ", inbox {:?}", self.inbox)?;
         }
+
         for (name, requests) in [("late", &self.late), ("unsent", &self.unsent)] {
             if !requests.is_empty() {
                 write!(f, ", {name}: ")?;
@@ -73,6 +78,7 @@ impl Display for Manager {
             write!(f, ", pushed: ")?;
             each(f, &self.pushes)?;
         }
+
         Ok(())
     }
 }
@@ -82,7 +88,8 @@ impl Display for Phase {
         match self {
             Self::Idle => write!(f, "idle"),
             Self::Requesting { token, granted, .. } => {
-                write!(f, "requesting {token}{}", if *granted { " (granted)" } else { "" })
+                let granted = if *granted { " (granted)" } else { "" };
+                write!(f, "requesting {token}{granted}")
             }
             Self::Registered { token, timer: Some(timer) } => {
                 write!(f, "registered {token} for {timer}")
@@ -121,6 +128,7 @@ impl Display for Flight {
             Some(Reply::Busy { ttl }) => write!(f, " = busy for {ttl}")?,
             Some(reply) => write!(f, " = {reply:?}")?,
         }
+
         match self.request {
             Request::Release { .. } | Request::Keep { .. } | Request::Forget { .. } => Ok(()),
             _ => write!(f, " (good for {})", self.validity),

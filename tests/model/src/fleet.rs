@@ -189,6 +189,7 @@ impl FleetModel {
         use FleetAction::{
             Crash, Join, JoinWithoutReply, Refuse, Run, RunLocally, Take, TakeWithoutReply, TimeOut,
         };
+
         let Call { phase, joins, .. } = &state.calls[call];
         let join = [
             Join(call, Fit::Fits),
@@ -196,6 +197,7 @@ impl FleetModel {
             Join(call, Fit::LeavesPointer),
             JoinWithoutReply(call),
         ];
+
         match phase {
             Phase::Unposted | Phase::Redirected(_) => {
                 actions.extend([RunLocally(call), Refuse(call)]);
@@ -254,6 +256,7 @@ impl FleetModel {
         if expires && !self.takes(Shortcut::MemberNeverGivesUp) {
             actions.push(FleetAction::GiveUp(call));
         }
+
         if self.takes(Shortcut::AnyHolderTakesParcels) || self.takes(Shortcut::MemberWithdraws) {
             actions.push(FleetAction::RemoveParcel(call));
         }
@@ -279,15 +282,18 @@ impl Model for FleetModel {
         use FleetAction::{
             Evict, ExecuteLate, ExpirePointer, FailOver, Finish, FinishWithoutReply, Replicate,
         };
+
         // Calls that have not started are interchangeable, so only the first of them may start.
         let is_new = |call: &usize| state.calls[*call] == Call::default();
         let first_new = (0..self.calls).find(is_new);
         for call in (0..self.calls).filter(|call| !is_new(call)).chain(first_new) {
             self.call_actions(state, call, actions);
         }
+
         for position in 0..state.pending.len() {
             actions.extend([Finish(position), FinishWithoutReply(position)]);
         }
+
         for (position, request) in state.late.iter().enumerate() {
             actions.push(ExecuteLate(position, Fit::Fits));
             if matches!(request, Request::Join { .. }) {
@@ -295,16 +301,22 @@ impl Model for FleetModel {
                 actions.push(ExecuteLate(position, Fit::LeavesPointer));
             }
         }
-        actions.extend(state.server.pointer.map(|_| ExpirePointer));
+
+        if state.server.pointer.is_some() {
+            actions.push(ExpirePointer);
+        }
+
         if state.faults_left == 0 {
             actions.retain(|action| !action.is_fault());
             return;
         }
+
         actions.push(FleetAction::Stall);
         actions.extend((0..state.server.groups.len()).map(Evict));
         match &state.replica {
             None => actions.push(Replicate),
-            Some(replica) => actions.extend((*replica != state.server).then_some(FailOver)),
+            Some(replica) if *replica != state.server => actions.push(FailOver),
+            Some(_) => {}
         }
     }
 
@@ -322,6 +334,7 @@ impl Model for FleetModel {
                 _ => None,
             })
         }
+
         vec![
             Property::always(AT_MOST_ONCE, |_, state: &FleetState| {
                 state.calls.iter().all(|call| call.runs <= 1)

@@ -98,6 +98,7 @@ impl Arguments {
         if self.kinds.is_empty() {
             return Kinds::ALL;
         }
+
         let has = |kind| self.kinds.contains(&kind);
         Kinds {
             cut: has(Kind::Cut),
@@ -139,6 +140,7 @@ impl Arguments {
 fn main() -> io::Result<ExitCode> {
     let arguments = Arguments::parse();
     let mut out = io::stdout().lock();
+
     let mut checker = LockModel::new(arguments.config())
         .checker()
         .threads(arguments.threads)
@@ -149,9 +151,11 @@ fn main() -> io::Result<ExitCode> {
     if let Some(seconds) = arguments.seconds {
         checker = checker.timeout(Duration::from_secs(seconds));
     }
+
     let started = Instant::now();
     let mut checker = checker.spawn_bfs();
     let workers = checker.handles();
+
     let mut printed_at = Instant::now();
     while workers.iter().any(|worker| !worker.is_finished()) {
         std::thread::sleep(Duration::from_millis(50));
@@ -160,6 +164,7 @@ fn main() -> io::Result<ExitCode> {
             print_progress(&mut out, &checker, started)?;
         }
     }
+
     for worker in workers {
         worker.join().map_err(|_| io::Error::other("a thread of the checker panicked"))?;
     }
@@ -186,6 +191,7 @@ fn print_progress(
 fn report(out: &mut impl Write, checker: &impl Checker<LockModel>) -> io::Result<ExitCode> {
     let mut discoveries = checker.discoveries();
     let mut violated = false;
+
     for property in checker.model().properties() {
         let found = discoveries.remove(property.name);
         let verdict = match (&property.expectation, &found) {
@@ -195,6 +201,7 @@ fn report(out: &mut impl Write, checker: &impl Checker<LockModel>) -> io::Result
             (_, Some(_)) => "VIOLATED",
         };
         writeln!(out, "{:32} {verdict}", property.name)?;
+
         if property.expectation != Expectation::Sometimes
             && let Some(path) = found
         {
@@ -202,6 +209,7 @@ fn report(out: &mut impl Write, checker: &impl Checker<LockModel>) -> io::Result
             trace(out, path)?;
         }
     }
+
     Ok(if violated { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 

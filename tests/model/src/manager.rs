@@ -4,7 +4,7 @@
 
 use crate::{
     config::{Broken, Config, Times},
-    message::{Block, Push, Reply, Request, Token},
+    message::{Push, Reply, Request, Token},
     state::{Flight, Health, Inbox, Lease, Manager, Phase},
 };
 
@@ -27,6 +27,7 @@ impl ManagerState<'_> {
     pub(crate) fn arrive(&mut self) -> Option<Section> {
         self.manager.to_come -= 1;
         self.manager.queue += 1;
+
         match self.manager.phase {
             Phase::Idle => self.acquire_first(),
             // The manager has yielded, so other managers get their chance first.
@@ -43,6 +44,7 @@ impl ManagerState<'_> {
             Phase::Retaining { lease, .. } => return self.reuse(lease),
             _ => {}
         }
+
         None
     }
 
@@ -51,11 +53,13 @@ impl ManagerState<'_> {
         if self.config.breaks(Broken::RetainedAnew) {
             lease.validity = self.config.validity(self.expire());
         }
+
         let needs_fencing_token = self.manager.leader_needs_fencing_token(self.config);
         if lease.validity == 0 || needs_fencing_token && !lease.has_fencing_token() {
             self.pass(lease.token, false);
             return None;
         }
+
         lease.overtaken = false;
         self.begin(lease)
     }
@@ -65,6 +69,7 @@ impl ManagerState<'_> {
     /// reply shows what to undo.
     pub(crate) fn cancel(&mut self) {
         self.manager.queue -= 1;
+
         let connected = self.manager.connected;
         match self.manager.phase {
             _ if self.manager.queue > 0 => {}
@@ -128,6 +133,7 @@ impl ManagerState<'_> {
     /// Handles a lease that has expired, or whose loss a reply has reported.
     pub(crate) fn lose(&mut self) {
         let Phase::Holding(Lease { token, .. }) = self.manager.phase else { return };
+
         if self.manager.queue == 0 {
             self.send(Request::Forget { token });
             self.manager.phase = Phase::Idle;
@@ -147,30 +153,18 @@ impl ManagerState<'_> {
 
     pub(crate) fn on_push(&mut self, push: Push) -> Option<Section> {
         let token = push.token();
-        let wanted = match self.manager.phase {
-            Phase::Idle | Phase::Yielded { .. } => false,
-            Phase::Requesting { token: ours, .. } | Phase::Registered { token: ours, .. } => {
-                ours == token
-            }
-            Phase::Holding(Lease { token: ours, .. })
-            | Phase::Retaining { lease: Lease { token: ours, .. }, .. }
-            | Phase::Releasing { token: ours, .. }
-            | Phase::Keeping { token: ours } => ours == token,
-            // The old token is about to be retired, so its grant is released.
-            Phase::Passing { old, new, .. } => {
-                new == token || (old == token && matches!(push, Push::Demand(_)))
-            }
-        };
-        if !wanted {
+        if !self.wants(push) {
             if !self.config.breaks(Broken::NoForgetOfGrant) {
                 self.send(Request::Forget { token });
             }
             return None;
         }
+
         if matches!(push, Push::Demand(_)) {
             self.on_demand(token);
             return None;
         }
+
         match &mut self.manager.phase {
             Phase::Registered { timer, .. } if matches!(push, Push::Yielded(_)) => {
                 *timer = timer.map(|left| left.min(1));
@@ -198,6 +192,26 @@ impl ManagerState<'_> {
         }
     }
 
+    /// Whether the push names a token that the manager still uses.
+    fn wants(&self, push: Push) -> bool {
+        let token = push.token();
+
+        match self.manager.phase {
+            Phase::Idle | Phase::Yielded { .. } => false,
+            Phase::Requesting { token: ours, .. } | Phase::Registered { token: ours, .. } => {
+                ours == token
+            }
+            Phase::Holding(Lease { token: ours, .. })
+            | Phase::Retaining { lease: Lease { token: ours, .. }, .. }
+            | Phase::Releasing { token: ours, .. }
+            | Phase::Keeping { token: ours } => ours == token,
+            // The old token is about to be retired, so its grant is released.
+            Phase::Passing { old, new, .. } => {
+                new == token || (old == token && matches!(push, Push::Demand(_)))
+            }
+        }
+    }
+
     /// Handles a demand. The real manager also limits its cohort, but in the model a cohort may
     /// already end after any section.
     fn on_demand(&mut self, token: Token) {
@@ -218,13 +232,7 @@ impl ManagerState<'_> {
             | Request::Extend { token, expire } => (token, expire),
             Request::Pass { new, expire, .. } => (new, expire),
             Request::Release { token, .. } => {
-                match self.manager.phase {
-                    Phase::Releasing { token: ours, yields } if ours == token => {
-                        self.manager.phase =
-                            if yields { Phase::Yielded { timer: 1 } } else { Phase::Idle };
-                    }
-                    _ => {}
-                }
+                self.released(token);
                 return None;
             }
             Request::Keep { token } => {
@@ -235,12 +243,14 @@ impl ManagerState<'_> {
             }
             Request::Forget { .. } => return None,
         };
+
         let validity = if self.config.breaks(Broken::ValidityFromReply) {
             self.config.validity(expire)
         } else {
             flight.validity
         };
         let reply = flight.reply?;
+
         match self.manager.phase {
             Phase::Holding(lease) if lease.token == token => {
                 self.on_reply_while_holding(lease, reply, validity);
@@ -273,6 +283,7 @@ impl ManagerState<'_> {
             }
             Reply::Kept | Reply::Done => {}
         }
+
         lease.validity = lease.validity.max(validity);
         self.manager.phase = Phase::Holding(lease);
     }
@@ -292,6 +303,7 @@ impl ManagerState<'_> {
             Reply::Acquired { block, epoch, others } => {
                 self.manager.others |= others;
                 let lease = Lease::new(token, validity, block, epoch);
+
                 // The first waiter has changed since the request.
                 if self.manager.leader_needs_fencing_token(self.config)
                     && !lease.has_fencing_token()
@@ -300,6 +312,7 @@ impl ManagerState<'_> {
                     self.pass(token, false);
                     return None;
                 }
+
                 return self.begin(lease);
             }
             // A `Set` does not join the waiting list, so there is nothing to undo.
@@ -311,6 +324,7 @@ impl ManagerState<'_> {
             Reply::Free => self.register(token, 0),
             Reply::Kept | Reply::Lost | Reply::Done => {}
         }
+
         None
     }
 
@@ -319,11 +333,13 @@ impl ManagerState<'_> {
     pub(crate) fn disconnect(&mut self) {
         self.manager.connected = false;
         self.manager.stalled = false;
+
         for flight in std::mem::take(&mut self.manager.flights) {
             if flight.request.takes_back().is_some() {
                 self.send(flight.request);
             }
         }
+
         match self.manager.phase {
             Phase::Requesting { .. } | Phase::Passing { .. }
                 if self.config.breaks(Broken::AskAgainAfterCut) => {}
@@ -350,14 +366,17 @@ impl ManagerState<'_> {
     pub(crate) fn reconnect(&mut self) {
         self.manager.connected = true;
         self.manager.inbox = Inbox::Live;
+
         for request in std::mem::take(&mut self.manager.unsent) {
             if !self.config.breaks(Broken::UnansweredForgetsDropped) {
                 self.send(request);
             }
         }
+
         if self.config.breaks(Broken::NoAskOnReconnect) {
             return;
         }
+
         match self.manager.phase {
             Phase::Idle
             | Phase::Keeping { .. }
@@ -385,9 +404,11 @@ impl ManagerState<'_> {
         manager.health = Health::Crashed;
         manager.connected = false;
         manager.stalled = false;
+
         manager.phase = Phase::Idle;
         manager.queue = 0;
         manager.to_come = 0;
+
         manager.flights.clear();
         manager.unsent.clear();
         manager.strays.clear();
@@ -406,6 +427,7 @@ impl ManagerState<'_> {
             self.send(Request::Forget { token });
         }
         self.manager.phase = Phase::Idle;
+
         if self.manager.queue > 0 {
             let token = self.new_token();
             self.acquire(token);
@@ -415,8 +437,18 @@ impl ManagerState<'_> {
     fn release(&mut self, token: Token, yields: bool) {
         self.manager.others = false;
         self.send(Request::Release { token, yields });
+
         let out = self.manager.connected;
         self.manager.phase = if out { Phase::Releasing { token, yields } } else { Phase::Idle };
+    }
+
+    /// Handles the reply to a release.
+    fn released(&mut self, token: Token) {
+        if let Phase::Releasing { token: ours, yields } = self.manager.phase
+            && ours == token
+        {
+            self.manager.phase = if yields { Phase::Yielded { timer: 1 } } else { Phase::Idle };
+        }
     }
 
     /// Handles the reply to `keep`. Local waiters retry later, as they would behind another holder.
@@ -448,11 +480,16 @@ impl ManagerState<'_> {
         let needs_fencing_token = self.manager.leader_needs_fencing_token(self.config);
         lease.keeps = self.manager.leader_keeps(self.config);
         self.manager.queue = self.manager.queue.checked_sub(1)?;
-        let fencing_token = lease.block.filter(|block| needs_fencing_token && block.left() > 0);
-        let fencing_token = fencing_token.map(|Block { low, .. }| low);
-        if let (Some(block), Some(_)) = (&mut lease.block, fencing_token) {
+
+        let mut fencing_token = None;
+        if needs_fencing_token
+            && let Some(block) = &mut lease.block
+            && block.left() > 0
+        {
+            fencing_token = Some(block.low);
             block.low += 1;
         }
+
         self.manager.phase = Phase::Holding(lease);
         Some(Section { fencing_token, needs_fencing_token, epoch: lease.epoch })
     }
@@ -479,6 +516,7 @@ impl ManagerState<'_> {
     fn set(&mut self, token: Token) {
         self.manager.phase = Phase::Requesting { token, granted: false, plain: true };
         self.manager.others = false;
+
         let block = if self.config.sets { self.block() } else { 0 };
         self.send(Request::Set { token, expire: self.expire(), block });
     }
@@ -490,14 +528,19 @@ impl ManagerState<'_> {
     }
 
     fn request(&mut self, token: Token) {
-        let (expire, block, wait) = (self.expire(), self.block(), self.waits_for_pushes());
+        let expire = self.expire();
+        let block = self.block();
+        let wait = self.waits_for_pushes();
         self.send(Request::Acquire { token, expire, block, wait });
     }
 
     fn request_pass(&mut self, old: Token, new: Token, yields: bool) {
         self.manager.phase = Phase::Passing { old, new, granted: false };
         self.manager.others = false;
-        let (expire, block, wait) = (self.expire(), self.block(), self.waits_for_pushes());
+
+        let expire = self.expire();
+        let block = self.block();
+        let wait = self.waits_for_pushes();
         self.send(Request::Pass { token: old, new, expire, block, wait, yields });
     }
 

@@ -44,6 +44,7 @@ impl LockModel {
             time: 10,
             epoch: 0,
         };
+
         let manager = Manager {
             health: Health::Up,
             connected: true,
@@ -53,7 +54,6 @@ impl LockModel {
             queue: 0,
             phase: Phase::Idle,
             others: false,
-
             serial: 0,
             flights: Vec::new(),
             late: Vec::new(),
@@ -61,6 +61,8 @@ impl LockModel {
             strays: Vec::new(),
             pushes: Vec::new(),
         };
+        let managers = vec![manager; usize::from(config.managers)];
+
         let budget = Budget {
             faults: config.faults,
             cancels: config.cancels,
@@ -70,6 +72,7 @@ impl LockModel {
             early_tries: config.early_tries,
             lags: u8::from(config.kinds.lag),
         };
+
         let ghost = Ghost {
             top: 0,
             used: 0,
@@ -83,7 +86,7 @@ impl LockModel {
             kept_too_short: false,
             idle: 0,
         };
-        let managers = vec![manager; usize::from(config.managers)];
+
         World { server, managers, ghost, budget }
     }
 

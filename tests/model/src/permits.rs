@@ -156,7 +156,9 @@ impl PermitsModel {
     /// Returns the random walk for `seed`, as pairs of an action and the resulting state. The walk
     /// ends when no action is enabled.
     pub fn walk(&self, seed: u64) -> impl Iterator<Item = (Action, State)> {
-        let (mut random, mut state) = (ChaCha8Rng::seed_from_u64(seed), self.init_states().pop());
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut state = self.init_states().pop();
+
         // Messages and arrivals are the most likely actions, so that queues form and leases are
         // used before they expire.
         let weight = |action: &Action| match action {
@@ -164,10 +166,12 @@ impl PermitsModel {
             Action::End(.., Succession::HandOver | Succession::Pass) => 3,
             _ => 1,
         };
+
         std::iter::from_fn(move || {
             let mut actions = Vec::new();
             self.actions(state.as_ref()?, &mut actions);
             let action = *actions.choose_weighted(&mut random, weight).ok()?;
+
             state = self.next_state(state.as_ref()?, action);
             Some((action, state.clone()?))
         })
@@ -181,33 +185,47 @@ impl Model for PermitsModel {
     fn init_states(&self) -> Vec<State> {
         let managers = self.managers.iter().enumerate();
         let managers = managers.map(|(number, (_, callers))| Manager::new(number, *callers));
-        let (server, left) = (Server::default(), self.budget);
-        vec![State { now: 0, server, managers: managers.collect(), left }]
+        vec![State {
+            now: 0,
+            server: Server::default(),
+            managers: managers.collect(),
+            left: self.budget,
+        }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let State { now, left, .. } = *state;
-        let mut allow = |is_possible: bool, action| actions.extend(is_possible.then_some(action));
+        let mut allow = |is_possible: bool, action| {
+            if is_possible {
+                actions.push(action);
+            }
+        };
+
         allow(left.ticks > 0, Action::Tick);
         for (at, manager) in state.managers.iter().enumerate() {
             for limit in &self.limits {
                 allow(manager.callers > 0, Action::Arrive(at, *limit));
             }
-            let is_requesting = matches!(manager.phase, Phase::Requesting { .. });
-            let is_waiting = matches!(manager.phase, Phase::Registered { .. });
             allow(left.cancels > 0 && manager.waiters > 0, Action::Cancel(at));
+
             allow(!manager.requests.is_empty(), Action::Execute(at));
             allow(!manager.replies.is_empty(), Action::Read(at));
             allow(!manager.pushes.is_empty(), Action::Notify(at));
+
+            let is_requesting = matches!(manager.phase, Phase::Requesting { .. });
             allow(left.faults > 0 && !manager.pushes.is_empty(), Action::LosePush(at));
             allow(left.faults > 0 && is_requesting, Action::TakeBack(at));
+
+            let is_waiting = matches!(manager.phase, Phase::Registered { .. });
             allow(left.retries > 0 && is_waiting, Action::Retry(at));
             allow(left.renewals > 0 && manager.sections(now).next().is_some(), Action::Renew(at));
+
             for (position, permit) in manager.permits.iter().enumerate() {
                 let has_choice = now < permit.valid_until && self.managers[at].0 != Kind::Earlier;
                 // A hand-over needs more than half of a lease.
                 let lasts = 2 * permit.valid_until.saturating_sub(now) > self.expire;
                 let suits = lasts && manager.waiters > 0 && permit.token.limit <= manager.limit;
+
                 allow(true, Action::End(at, position, Succession::Pass));
                 allow(has_choice && suits, Action::End(at, position, Succession::HandOver));
                 allow(has_choice && left.yields > 0, Action::End(at, position, Succession::Yield));
@@ -218,9 +236,11 @@ impl Model for PermitsModel {
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let mut state = state.clone();
         let State { now, server, managers, left } = &mut state;
+
         match action {
             Action::Tick => {
-                (*now, left.ticks) = (*now + 1, left.ticks - 1);
+                *now += 1;
+                left.ticks -= 1;
                 server.expire(*now);
             }
             Action::Arrive(at, limit) => managers[at].arrive(self, *now, limit),
@@ -231,10 +251,11 @@ impl Model for PermitsModel {
             Action::Execute(at) => {
                 let (request, sent_at) = managers[at].requests.pop_front()?;
                 let (reply, pushes) = server.execute(self, *now, &request);
+
                 managers[at].replies.push_back((request, sent_at, reply));
-                pushes
-                    .into_iter()
-                    .for_each(|push| managers[push.token().manager].pushes.push_back(push));
+                for push in pushes {
+                    managers[push.token().manager].pushes.push_back(push);
+                }
             }
             Action::Read(at) => managers[at].read(self, *now),
             Action::Notify(at) => managers[at].notify(self, *now),
@@ -255,10 +276,13 @@ impl Model for PermitsModel {
                 managers[at].renew(*now);
             }
             Action::End(at, position, succession) => {
-                left.yields -= u8::from(succession == Succession::Yield);
+                if succession == Succession::Yield {
+                    left.yields -= 1;
+                }
                 managers[at].end(self, *now, position, succession);
             }
         }
+
         Some(state)
     }
 
@@ -266,6 +290,7 @@ impl Model for PermitsModel {
         fn sections(state: &State) -> impl Iterator<Item = &Permit> {
             state.managers.iter().flat_map(|manager| manager.sections(state.now))
         }
+
         vec![
             Property::always(BOUNDED, |model: &Self, state: &State| {
                 let most = sections(state).count().max(state.server.entries.len());
@@ -283,18 +308,14 @@ impl Model for PermitsModel {
                 !state.managers.iter().any(is_stuck)
             }),
             Property::always(NOTHING_IS_LEFT, |_, state: &State| {
-                state
-                    .server
-                    .entries
-                    .keys()
-                    .chain(&state.server.waiting)
-                    .chain(&state.server.unclaimed)
-                    .all(|token| {
-                        let manager = &state.managers[token.manager];
-                        !manager.requests.is_empty()
-                            || !manager.replies.is_empty()
-                            || manager.uses(*token)
-                    })
+                let Server { entries, waiting, unclaimed, .. } = &state.server;
+                let mut tokens = entries.keys().chain(waiting).chain(unclaimed);
+
+                tokens.all(|token| {
+                    let manager = &state.managers[token.manager];
+                    let has_messages = !manager.requests.is_empty() || !manager.replies.is_empty();
+                    has_messages || manager.uses(*token)
+                })
             }),
             Property::always(RAISED_LIMIT_IS_USED, |_, state: &State| {
                 state.managers.iter().all(|manager| match manager.phase {

@@ -111,6 +111,7 @@ fn will_be_moved(manager: &Manager) -> bool {
     if !manager.waits() {
         return true;
     }
+
     let is_requested = |wanted| {
         manager.flights.iter().any(|flight| flight.request.acquires_under() == Some(wanted))
     };
@@ -138,6 +139,7 @@ fn is_clean(world: &World) -> bool {
             && manager.flights.is_empty()
             && manager.unsent.is_empty()
             && manager.strays.is_empty();
+
         let listed = || world.server.waiting.iter().any(|token| token.manager == id);
         let recorded = || world.server.lock.is_some_and(|record| record.token.manager == id);
         !through || !(listed() || recorded())

@@ -155,7 +155,18 @@ impl QuorumModel {
     }
 
     fn token(&self, manager: usize, attempt: u8) -> Token {
-        (manager as u8, if self.takes(Shortcut::TokenIsKept) { 0 } else { attempt })
+        let attempt = if self.takes(Shortcut::TokenIsKept) { 0 } else { attempt };
+        (manager as u8, attempt)
+    }
+
+    fn current_token(&self, state: &QuorumState, manager: usize) -> Token {
+        self.token(manager, state.managers[manager].ended)
+    }
+
+    /// Whether the server's record has the manager's current token.
+    fn holds(&self, state: &QuorumState, manager: usize, server: usize) -> bool {
+        let token = self.current_token(state, manager);
+        state.servers[server].record.is_some_and(|(holder, _)| holder == token)
     }
 
     /// Whether a manager accepts a connection to the server.
@@ -163,6 +174,7 @@ impl QuorumModel {
         let own = self.callers[manager].expire;
         let wait = if self.takes(Shortcut::WaitsForOwnLease) { own } else { self.restart_wait };
         let is_holder = matches!(state.managers[manager].phase, Phase::Holding { .. });
+
         is_holder && self.takes(Shortcut::RestartedServerIsRepaired)
             || state.servers[server].restarted_at.is_none_or(|at| at + wait <= state.now)
     }
@@ -177,31 +189,139 @@ impl QuorumModel {
             Some(fence) => ((high + 1).saturating_sub(block).max(fence + 1), high),
             None => (high, high),
         };
+
         *fence = Some(range.1);
         range
     }
 
+    fn tick(&self, state: &mut QuorumState) {
+        state.now += 1;
+
+        for server in &mut state.servers {
+            server.record.take_if(|(_, end)| *end <= state.now);
+            server.restarted_at.take_if(|at| *at + self.restart_wait <= state.now);
+        }
+
+        for manager in &mut state.managers {
+            if let Phase::Voting { until, .. }
+            | Phase::Raising { until, .. }
+            | Phase::Holding { until, .. } = manager.phase
+                && until <= state.now
+            {
+                end_attempt(manager);
+            }
+        }
+    }
+
+    fn send(&self, state: &mut QuorumState, manager: usize) -> Option<()> {
+        let now = state.now;
+        let Caller { expire, extension, attempts, .. } = self.callers[manager];
+        let Manager { ended, phase, .. } = &mut state.managers[manager];
+
+        match phase {
+            Phase::Idle if *ended < attempts => {
+                *phase = Phase::Voting { until: now + expire, granted: 0, low: 0, high: 0 };
+            }
+            Phase::Holding { renewal: renewal @ None, .. } if extension > 0 => {
+                *renewal = Some((now + extension, 0))
+            }
+            _ => return None,
+        }
+
+        Some(())
+    }
+
     fn vote(&self, state: &mut QuorumState, manager: usize, server: usize) -> Option<()> {
         let Caller { expire, block, .. } = self.callers[manager];
-        let token = self.token(manager, state.managers[manager].ended);
+        let token = self.current_token(state, manager);
+
         let record = &mut state.servers[server].record;
         let is_own = record.is_some_and(|(holder, _)| holder == token);
         if record.is_some() && !(is_own && self.takes(Shortcut::VoteSetsExpiry)) {
             return None;
         }
+
         *record = Some((token, state.now + expire));
         let (least, most) = if block > 0 { self.reserve(state, server, block) } else { (0, 0) };
+
         let Phase::Voting { until, granted, low, high } = state.managers[manager].phase else {
             return Some(());
         };
-        let (granted, low, high) = (granted | 1 << server, low.max(least), high.max(most));
+        let granted = granted | 1 << server;
+        let low = low.max(least);
+        let high = high.max(most);
         state.managers[manager].phase = Phase::Voting { until, granted, low, high };
+
         if granted.count_ones() >= MAJORITY {
             state.managers[manager].phase = Phase::Raising { until, granted, raised: 0, low, high };
             if block == 0 || self.takes(Shortcut::NoRaise) {
                 begin_section(state, manager);
             }
         }
+
+        Some(())
+    }
+
+    fn raise(&self, state: &mut QuorumState, manager: usize, server: usize) -> Option<()> {
+        if !self.holds(state, manager, server) {
+            return None;
+        }
+        let Phase::Raising { raised, high, .. } = &mut state.managers[manager].phase else {
+            return None;
+        };
+
+        let fence = &mut state.servers[server].fence;
+        *fence = (*fence).max(Some(*high));
+
+        *raised |= 1 << server;
+        if raised.count_ones() >= MAJORITY {
+            begin_section(state, manager);
+        }
+        Some(())
+    }
+
+    fn extend(&self, state: &mut QuorumState, manager: usize, server: usize) -> Option<()> {
+        if !self.holds(state, manager, server) {
+            return None;
+        }
+        let Phase::Holding { until, renewal: Some((requested, kept)), .. } =
+            &mut state.managers[manager].phase
+        else {
+            return None;
+        };
+
+        let (_, end) = state.servers[server].record.as_mut()?;
+        *end = (*end).max(state.now + self.callers[manager].extension);
+
+        *kept |= 1 << server;
+        if kept.count_ones() >= MAJORITY {
+            *until = (*until).max(*requested);
+        }
+        Some(())
+    }
+
+    fn repair(&self, state: &mut QuorumState, manager: usize, server: usize) -> Option<()> {
+        let extension = self.callers[manager].extension;
+        let is_holder = matches!(state.managers[manager].phase, Phase::Holding { .. });
+        if extension == 0 || !is_holder {
+            return None;
+        }
+
+        let token = self.current_token(state, manager);
+        state.servers[server].record.get_or_insert((token, state.now + extension));
+        Some(())
+    }
+
+    fn release(&self, state: &mut QuorumState, manager: usize, server: usize) -> Option<()> {
+        let Manager { ended, phase, .. } = state.managers[manager];
+        let was_not_counted =
+            matches!(phase, Phase::Holding { granted, .. } if granted & 1 << server == 0);
+        let includes_current = was_not_counted && self.takes(Shortcut::EarlyTakeBack);
+        let released = ended + u8::from(includes_current);
+
+        let is_released =
+            |holder| (0..released).any(|attempt| self.token(manager, attempt) == holder);
+        state.servers[server].record.take_if(|(holder, _)| is_released(*holder))?;
         Some(())
     }
 }
@@ -209,15 +329,17 @@ impl QuorumModel {
 fn begin_section(state: &mut QuorumState, manager: usize) {
     let manager = &mut state.managers[manager];
     if let Phase::Raising { until, granted, low, high, .. } = manager.phase {
-        (manager.phase, manager.has_held) =
-            (Phase::Holding { until, granted, renewal: None }, true);
+        manager.phase = Phase::Holding { until, granted, renewal: None };
+        manager.has_held = true;
+
         state.has_fallen |= high > 0 && low <= state.highest;
         state.highest = state.highest.max(high);
     }
 }
 
 fn end_attempt(manager: &mut Manager) {
-    (manager.phase, manager.ended) = (Phase::Idle, manager.ended + 1);
+    manager.phase = Phase::Idle;
+    manager.ended += 1;
 }
 
 impl Model for QuorumModel {
@@ -230,12 +352,20 @@ impl Model for QuorumModel {
 
     fn actions(&self, state: &QuorumState, actions: &mut Vec<QuorumAction>) {
         use QuorumAction::{End, Extend, Raise, Release, Repair, Restart, Send, Tick, Vote};
-        actions.extend((state.now < self.ticks).then_some(Tick));
-        actions.extend((0..SERVERS).filter(|_| state.restarts < self.restarts).map(Restart));
+
+        if state.now < self.ticks {
+            actions.push(Tick);
+        }
+        if state.restarts < self.restarts {
+            actions.extend((0..SERVERS).map(Restart));
+        }
+
         for (manager, Manager { phase, .. }) in state.managers.iter().enumerate() {
             actions.push(Send(manager));
+
             let admitted = (0..SERVERS).filter(|server| self.admits(state, manager, *server));
             actions.extend(admitted.clone().map(|server| Release(manager, server)));
+
             if *phase != Phase::Idle {
                 actions.push(End(manager));
                 for server in admitted {
@@ -246,93 +376,24 @@ impl Model for QuorumModel {
     }
 
     fn next_state(&self, last: &QuorumState, action: QuorumAction) -> Option<QuorumState> {
-        let (mut state, now) = (last.clone(), last.now);
-        let current = |manager: usize| self.token(manager, last.managers[manager].ended);
-        let holds = |manager, server: usize| {
-            last.servers[server].record.is_some_and(|(holder, _)| holder == current(manager))
-        };
+        let mut state = last.clone();
+
         match action {
-            QuorumAction::Tick => {
-                state.now += 1;
-                for server in &mut state.servers {
-                    server.record.take_if(|(_, end)| *end <= now + 1);
-                    server.restarted_at.take_if(|at| *at + self.restart_wait <= now + 1);
-                }
-                for manager in &mut state.managers {
-                    if let Phase::Voting { until, .. }
-                    | Phase::Raising { until, .. }
-                    | Phase::Holding { until, .. } = manager.phase
-                        && until <= now + 1
-                    {
-                        end_attempt(manager);
-                    }
-                }
-            }
+            QuorumAction::Tick => self.tick(&mut state),
             QuorumAction::Restart(server) => {
-                state.servers[server] = Server { restarted_at: Some(now), ..Server::default() };
+                state.servers[server] =
+                    Server { restarted_at: Some(state.now), ..Server::default() };
                 state.restarts += 1;
             }
-            QuorumAction::Send(manager) => {
-                let Caller { expire, extension, attempts, .. } = self.callers[manager];
-                let Manager { ended, phase, .. } = &mut state.managers[manager];
-                match phase {
-                    Phase::Idle if *ended < attempts => {
-                        *phase = Phase::Voting { until: now + expire, granted: 0, low: 0, high: 0 };
-                    }
-                    Phase::Holding { renewal: renewal @ None, .. } if extension > 0 => {
-                        *renewal = Some((now + extension, 0))
-                    }
-                    _ => return None,
-                }
-            }
+            QuorumAction::Send(manager) => self.send(&mut state, manager)?,
             QuorumAction::Vote(manager, server) => self.vote(&mut state, manager, server)?,
-            QuorumAction::Raise(manager, server) => {
-                let Phase::Raising { raised, high, .. } = &mut state.managers[manager].phase else {
-                    return None;
-                };
-                if !holds(manager, server) {
-                    return None;
-                }
-                state.servers[server].fence = last.servers[server].fence.max(Some(*high));
-                *raised |= 1 << server;
-                if raised.count_ones() >= MAJORITY {
-                    begin_section(&mut state, manager);
-                }
-            }
-            QuorumAction::Extend(manager, server) => {
-                let Phase::Holding { until, renewal: Some((requested, kept)), .. } =
-                    &mut state.managers[manager].phase
-                else {
-                    return None;
-                };
-                let (_, end) =
-                    state.servers[server].record.as_mut().filter(|_| holds(manager, server))?;
-                *end = (*end).max(now + self.callers[manager].extension);
-                *kept |= 1 << server;
-                if kept.count_ones() >= MAJORITY {
-                    *until = (*until).max(*requested);
-                }
-            }
-            QuorumAction::Repair(manager, server) => {
-                let extension = self.callers[manager].extension;
-                if extension == 0 || !matches!(last.managers[manager].phase, Phase::Holding { .. })
-                {
-                    return None;
-                }
-                state.servers[server].record.get_or_insert((current(manager), now + extension));
-            }
+            QuorumAction::Raise(manager, server) => self.raise(&mut state, manager, server)?,
+            QuorumAction::Extend(manager, server) => self.extend(&mut state, manager, server)?,
+            QuorumAction::Repair(manager, server) => self.repair(&mut state, manager, server)?,
             QuorumAction::End(manager) => end_attempt(&mut state.managers[manager]),
-            QuorumAction::Release(manager, server) => {
-                let Manager { ended, phase, .. } = last.managers[manager];
-                let was_not_counted =
-                    matches!(phase, Phase::Holding { granted, .. } if granted & 1 << server == 0);
-                let released =
-                    ended + u8::from(was_not_counted && self.takes(Shortcut::EarlyTakeBack));
-                let is_released =
-                    |holder| (0..released).any(|attempt| self.token(manager, attempt) == holder);
-                state.servers[server].record.take_if(|(holder, _)| is_released(*holder))?;
-            }
+            QuorumAction::Release(manager, server) => self.release(&mut state, manager, server)?,
         }
+
         Some(state)
     }
 

@@ -54,8 +54,9 @@ impl Execution<'_> {
         if self.server.lock.is_some() {
             return Reply::Taken;
         }
+
         self.set(token, ttl);
-        let block = (block > 0).then(|| self.reserve(block));
+        let block = if block > 0 { Some(self.reserve(block)) } else { None };
         Reply::Acquired { block, epoch: self.server.epoch, others: false }
     }
 
@@ -88,10 +89,12 @@ impl Execution<'_> {
             }
             return Reply::Done;
         }
+
         if self.config.breaks(Broken::DeleteWithoutCompare) {
             self.server.lock = None;
         }
         self.leave(token);
+
         // The token may have been notified of a yield, so the next one must get that turn.
         if self.server.lock.is_none() && !self.config.breaks(Broken::ForgetLeavesFree) {
             self.hand_off(yields);
@@ -134,6 +137,7 @@ impl Execution<'_> {
             self.leave(token);
             return self.acquire(new, expire, block, wait);
         }
+
         if !self.is_marked() || self.server.waiting.is_empty() {
             return self.take(new, expire, block);
         }
@@ -144,10 +148,12 @@ impl Execution<'_> {
             }
             return reply;
         }
+
         self.grant_next();
         if self.server.lock.is_none() && self.config.push {
             return self.take(new, expire, block);
         }
+
         if wait {
             self.wait(new);
         }
@@ -161,6 +167,7 @@ impl Execution<'_> {
         if !self.is_held_by(token) {
             return Reply::Lost;
         }
+
         self.raise(expire);
         Reply::Kept
     }
@@ -212,7 +219,7 @@ impl Execution<'_> {
         }
         self.mark();
 
-        let block = (block > 0).then(|| self.reserve(block));
+        let block = if block > 0 { Some(self.reserve(block)) } else { None };
         let others = self.config.retains > 0 && !self.server.waiting.is_empty();
         Reply::Acquired { block, epoch: self.server.epoch, others }
     }
@@ -222,19 +229,19 @@ impl Execution<'_> {
     fn reserve(&mut self, block: u16) -> Block {
         let server = &mut *self.server;
         server.time += self.config.pace;
+
         let next = server.fence.map_or(0, |last| last + 1);
-        let (low, high) = if self.config.breaks(Broken::ForwardBlocks) {
-            let low = next.max(server.time);
-            (low, low + block - 1)
+        let anchor = next.max(server.time);
+        let Block { low, high } = if self.config.breaks(Broken::ForwardBlocks) {
+            Block { low: anchor, high: anchor + block - 1 }
+        } else if server.fence.is_none() && !self.config.breaks(Broken::BackwardBlockWithoutFence) {
+            Block { low: anchor, high: anchor }
         } else {
-            let high = next.max(server.time);
-            let low = match server.fence {
-                None if !self.config.breaks(Broken::BackwardBlockWithoutFence) => high,
-                _ => next.max((high + 1).saturating_sub(block)),
-            };
-            (low, high)
+            let low = next.max((anchor + 1).saturating_sub(block));
+            Block { low, high: anchor }
         };
         server.fence = Some(high);
+
         self.ghost.reserved_again |= low <= self.ghost.top;
         self.ghost.ahead |= high > server.time;
         self.ghost.top = self.ghost.top.max(high);
@@ -247,12 +254,15 @@ impl Execution<'_> {
         if self.config.fair || self.unclaimed() == Some(token) {
             self.leave(token);
         }
+
         if self.server.next_is_oldest {
-            self.server.waiting.insert(usize::from(self.server.first_is_unclaimed), token);
+            let position = usize::from(self.server.first_is_unclaimed);
+            self.server.waiting.insert(position, token);
         } else if !self.server.waiting.contains(&token) {
             self.server.waiting.push(token);
         }
         self.server.waiting_ttl = self.server.waiting_ttl.max(self.config.times.wait);
+
         if !self.config.breaks(Broken::JoinWithoutMark) {
             self.mark();
         }
@@ -285,7 +295,10 @@ impl Execution<'_> {
     }
 
     fn leave(&mut self, token: Token) {
-        self.server.first_is_unclaimed &= self.unclaimed() != Some(token);
+        if self.unclaimed() == Some(token) {
+            self.server.first_is_unclaimed = false;
+        }
+
         self.server.waiting.retain(|&waiting| waiting != token);
         if self.server.waiting.is_empty() {
             self.server.waiting_ttl = 0;
@@ -299,20 +312,24 @@ impl Execution<'_> {
         if !self.config.push {
             return;
         }
+
         while let Some(&token) = self.server.waiting.first() {
             if !self.config.breaks(Broken::GrantStaysInList) {
                 self.leave(token);
             }
+
             if let Some(claim) = self.publish(Push::Grant(token)) {
                 let ttl = self.config.times.claim.min(self.config.times.expire);
                 let marked = !self.server.waiting.is_empty();
                 self.server.lock = Some(Record { token, ttl, claim, marked, kept_for: None });
+
                 if marked && !self.config.breaks(Broken::GrantStaysInList) {
                     self.server.waiting.insert(0, token);
                     self.server.first_is_unclaimed = true;
                 }
                 return;
             }
+
             self.leave(token);
         }
     }
@@ -324,6 +341,7 @@ impl Execution<'_> {
         if !self.config.push || self.config.breaks(Broken::NoneToldOfYield) {
             return;
         }
+
         while let Some(&token) = self.server.waiting.first() {
             if self.publish(Push::Yielded(token)).is_some() {
                 return;
@@ -338,6 +356,7 @@ impl Execution<'_> {
         if !self.config.push {
             return None;
         }
+
         match self.inboxes[usize::from(push.token().manager)] {
             Inbox::Gone => None,
             Inbox::Stale => Some(Claim::Excused),

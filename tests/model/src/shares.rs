@@ -148,6 +148,7 @@ impl SharesModel {
     fn fits(&self, state: &SharesState, client: usize) -> bool {
         let role = self.role(client);
         let is_alike = state.record.keys().all(|holder| self.role(*holder) == role);
+
         match role {
             Role::Writer => {
                 state.record.is_empty()
@@ -164,13 +165,18 @@ impl SharesModel {
 
     fn put(&self, state: &mut SharesState, client: usize, end: u8) {
         if self.role(client) == Role::Writer {
-            (state.record, state.bar) = (BTreeMap::new(), None);
+            state.record.clear();
+            state.bar = None;
         }
+
         state.waiting.retain(|waiter| *waiter != client);
         state.unclaimed.remove(&client);
         state.record.insert(client, end);
+
         if self.breaks(BrokenRule::ShortShareEndsTheRecord) {
-            state.record.values_mut().for_each(|other| *other = end.min(*other));
+            for other in state.record.values_mut() {
+                *other = end.min(*other);
+            }
         }
     }
 
@@ -218,7 +224,10 @@ impl SharesModel {
         while let Some(&first) = state.waiting.first() {
             let is_writer = self.role(first) == Role::Writer;
             let fits = self.fits(state, first) || self.breaks(BrokenRule::AdmissionIgnoresTheBound);
-            if !is_writer && !fits || self.reset_list(state) {
+            if !is_writer && !fits {
+                return;
+            }
+            if self.reset_list(state) {
                 return;
             }
 
@@ -239,6 +248,7 @@ impl SharesModel {
     fn execute(&self, state: &mut SharesState, client: usize, request: Request) -> bool {
         let end = state.now + self.clients[client].1;
         let own = state.record.get(&client).copied();
+
         match request {
             Request::Extend if own.is_some() || self.breaks(BrokenRule::ExtensionRevives) => {
                 self.put(state, client, end.max(own.unwrap_or(0)));
@@ -260,6 +270,7 @@ impl SharesModel {
                     state.wasted_bars = 0;
                     state.bar = Some((state.now + BAR, client));
                 }
+
                 state.unclaimed.remove(&client);
                 if !state.waiting.contains(&client) {
                     state.waiting.push(client);
@@ -275,6 +286,7 @@ impl SharesModel {
         state.bar.take_if(|(_, writer)| *writer == client);
         state.late_writer.take_if(|writer| *writer == client);
         state.unclaimed.remove(&client);
+
         if state.record.is_empty() {
             state.late_writer = None;
             self.reset_list(state);
@@ -290,6 +302,23 @@ impl SharesModel {
     }
 }
 
+fn tick(state: &mut SharesState) {
+    state.now += 1;
+    state.record.retain(|_, end| *end > state.now);
+
+    if let Some((_, writer)) = state.bar.take_if(|(end, _)| *end <= state.now) {
+        state.late_writer = Some(writer);
+        if state.clients[writer].is_silent {
+            state.wasted_bars += 1;
+        }
+    }
+
+    if state.record.is_empty() {
+        state.late_writer = None;
+        state.wasted_bars = 0;
+    }
+}
+
 impl Model for SharesModel {
     type State = SharesState;
     type Action = SharesAction;
@@ -302,8 +331,11 @@ impl Model for SharesModel {
     fn actions(&self, state: &SharesState, actions: &mut Vec<SharesAction>) {
         // A stall does not depend on late requests, which would multiply the states.
         let sender = state.clients.iter().position(|client| client.request.is_some());
-        if let Some(at) = sender.filter(|_| self.silent > 0) {
-            return actions.push(SharesAction::Execute(at));
+        if self.silent > 0
+            && let Some(at) = sender
+        {
+            actions.push(SharesAction::Execute(at));
+            return;
         }
 
         if state.now < self.ticks {
@@ -324,12 +356,14 @@ impl Model for SharesModel {
             {
                 actions.push(SharesAction::Kill(at));
             }
+
             let runs = state.now < client.valid_until;
             if client.request.is_some() {
                 actions.push(SharesAction::Execute(at));
             } else if runs || !client.has_acquired && !client.has_released {
                 actions.push(SharesAction::Send(at));
             }
+
             if runs && self.role(at) == Role::Reader {
                 actions.push(SharesAction::Join(at));
             }
@@ -340,20 +374,11 @@ impl Model for SharesModel {
     }
 
     fn next_state(&self, state: &SharesState, action: SharesAction) -> Option<SharesState> {
-        let (mut state, now) = (state.clone(), state.now);
+        let mut state = state.clone();
+        let now = state.now;
+
         match action {
-            SharesAction::Tick => {
-                state.now += 1;
-                state.record.retain(|_, end| *end > now + 1);
-                if let Some((_, writer)) = state.bar.take_if(|(end, _)| *end <= now + 1) {
-                    state.late_writer = Some(writer);
-                    state.wasted_bars += u8::from(state.clients[writer].is_silent);
-                }
-                if state.record.is_empty() {
-                    state.late_writer = None;
-                    state.wasted_bars = 0;
-                }
-            }
+            SharesAction::Tick => tick(&mut state),
             SharesAction::Send(at) => {
                 let client = &mut state.clients[at];
                 let request = if client.has_acquired { Request::Extend } else { Request::Acquire };
@@ -362,6 +387,7 @@ impl Model for SharesModel {
             SharesAction::Execute(at) => {
                 let (request, sent) = state.clients[at].request.take()?;
                 let has_key = self.execute(&mut state, at, request);
+
                 let client = &mut state.clients[at];
                 // An extension does not revive an expired lease.
                 let counts = request == Request::Acquire || now < client.valid_until;
@@ -371,7 +397,8 @@ impl Model for SharesModel {
                 }
             }
             SharesAction::Join(at) => {
-                let (client, full) = (&mut state.clients[at], now + self.clients[at].1);
+                let client = &mut state.clients[at];
+                let full = now + self.clients[at].1;
                 let is_capped = !self.breaks(BrokenRule::LocalReaderGetsFullLease);
                 let joined = if is_capped { full.min(client.valid_until) } else { full };
                 client.valid_until = client.valid_until.max(joined);
@@ -383,10 +410,12 @@ impl Model for SharesModel {
                 }
             }
             SharesAction::Release(at) => {
-                (state.clients[at].valid_until, state.clients[at].has_released) = (0, true);
+                state.clients[at].valid_until = 0;
+                state.clients[at].has_released = true;
                 self.release(&mut state, at);
             }
         }
+
         Some(state)
     }
 

@@ -6,7 +6,7 @@ use crate::{
     manager::{ManagerState, Section},
     message::{Push, Reply, Request},
     scripts::Execution,
-    state::{Claim, Health, Inbox, Lease, Phase, World},
+    state::{Claim, Health, Inbox, Lease, Manager, Phase, World},
 };
 
 /// A request that the server has executed.
@@ -25,6 +25,7 @@ pub(crate) struct Effects {
 
 pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effects {
     let mut effects = Effects::default();
+
     match action {
         Action::Arrive(id) => {
             effects.section = manager_state(config, world, id).arrive();
@@ -38,15 +39,7 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
             effects.section = manager_state(config, world, id).hand_over();
             began(world, id, effects.section);
         }
-        Action::End(id) => {
-            if let Phase::Holding(Lease { keeps: true, epoch, .. }) =
-                world.managers[usize::from(id)].phase
-                && epoch == world.server.epoch
-            {
-                world.ghost.kept = config.times.keep;
-            }
-            manager_state(config, world, id).end_section();
-        }
+        Action::End(id) => end_section(config, world, id),
         Action::Yield(id) => {
             world.budget.yields -= 1;
             manager_state(config, world, id).yield_lock();
@@ -65,19 +58,8 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
             world.budget.early_tries -= 1;
             manager_state(config, world, id).timer();
         }
-        Action::Serve(id) => {
-            let flights = &world.managers[usize::from(id)].flights;
-            let next = flights.iter().position(|flight| flight.reply.is_none());
-            effects.served = next.map(|next| serve(config, world, id, next));
-        }
-        Action::Overtake(id) => {
-            let manager = &mut world.managers[usize::from(id)];
-            if let Some((pass, release)) = overtaking(manager) {
-                let pass = manager.flights.remove(pass);
-                manager.flights.insert(release, pass);
-                effects.served = Some(serve(config, world, id, release));
-            }
-        }
+        Action::Serve(id) => effects.served = serve_next(config, world, id),
+        Action::Overtake(id) => effects.served = overtake(config, world, id),
         Action::ServeLate(id) => {
             let request = world.managers[usize::from(id)].late.remove(0);
             effects.served = Some(execute(config, world, request));
@@ -121,6 +103,7 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
         }
         Action::Age => world.server.next_is_oldest = true,
     }
+
     drop_gone_strays(world);
     effects
 }
@@ -182,8 +165,35 @@ fn manager_state<'a>(config: &'a Config, world: &'a mut World, id: u8) -> Manage
     ManagerState { config, id, manager: &mut world.managers[usize::from(id)] }
 }
 
+fn end_section(config: &Config, world: &mut World, id: u8) {
+    let phase = world.managers[usize::from(id)].phase;
+    if let Phase::Holding(Lease { keeps: true, epoch, .. }) = phase
+        && epoch == world.server.epoch
+    {
+        world.ghost.kept = config.times.keep;
+    }
+
+    manager_state(config, world, id).end_section();
+}
+
+fn serve_next(config: &Config, world: &mut World, id: u8) -> Option<Served> {
+    let flights = &world.managers[usize::from(id)].flights;
+    let next = flights.iter().position(|flight| flight.reply.is_none())?;
+    Some(serve(config, world, id, next))
+}
+
+fn overtake(config: &Config, world: &mut World, id: u8) -> Option<Served> {
+    let manager = &mut world.managers[usize::from(id)];
+    let (pass, release) = overtaking(manager)?;
+
+    let pass = manager.flights.remove(pass);
+    manager.flights.insert(release, pass);
+    Some(serve(config, world, id, release))
+}
+
 fn serve(config: &Config, world: &mut World, id: u8, next: usize) -> Served {
-    let served = execute(config, world, world.managers[usize::from(id)].flights[next].request);
+    let request = world.managers[usize::from(id)].flights[next].request;
+    let served = execute(config, world, request);
     world.managers[usize::from(id)].flights[next].reply = Some(served.reply);
     served
 }
@@ -194,9 +204,11 @@ fn execute(config: &Config, world: &mut World, request: Request) -> Served {
     let mut execution =
         Execution { config, server, ghost, inboxes: &inboxes, published: Vec::new() };
     let reply = execution.run(request);
+
     if execution.server.lock.is_some() {
         execution.ghost.idle = 0;
     }
+
     let published = execution.published;
     for &push in &published {
         let manager = &mut world.managers[usize::from(push.token().manager)];
@@ -208,12 +220,14 @@ fn execute(config: &Config, world: &mut World, request: Request) -> Served {
             excuse(world, push.token().manager);
         }
     }
+
     Served { request, reply, published }
 }
 
 /// Records the start of a section for the properties.
 fn began(world: &mut World, id: u8, section: Option<Section>) {
     let Some(section) = section else { return };
+
     for (other, manager) in (0..).zip(&mut world.managers) {
         if let Phase::Holding(lease) = &mut manager.phase
             && other != id
@@ -222,8 +236,10 @@ fn began(world: &mut World, id: u8, section: Option<Section>) {
             lease.overtaken = true;
         }
     }
+
     world.ghost.missing |= section.needs_fencing_token && section.fencing_token.is_none();
     world.ghost.kept_too_short |= world.ghost.kept > 0 && section.epoch == world.server.epoch;
+
     // A lease from before a data loss is exempt, because fenced writes reject its token if it is
     // outdated.
     if let Some(fencing_token) = section.fencing_token
@@ -237,6 +253,7 @@ fn began(world: &mut World, id: u8, section: Option<Section>) {
 /// Cuts the connection. The server may notice only later.
 fn cut(config: &Config, world: &mut World, id: u8, late: usize) {
     excuse(world, id);
+
     let manager = &mut world.managers[usize::from(id)];
     let unserved = manager.flights.iter().filter(|flight| flight.reply.is_none());
     let late = unserved.map(|flight| flight.request).take(late);
@@ -248,6 +265,7 @@ fn cut(config: &Config, world: &mut World, id: u8, late: usize) {
             manager.strays.extend(request.acquires_under());
         }
     }
+
     manager.pushes.clear();
     if manager.inbox == Inbox::Live {
         manager.inbox = Inbox::Stale;
@@ -264,6 +282,18 @@ fn excuse(world: &mut World, id: u8) {
 }
 
 fn tick(config: &Config, world: &mut World, lagging: Option<u8>, calm: bool) {
+    record_tick(world, calm);
+    tick_server(config, world);
+
+    for (id, manager) in (0..).zip(&mut world.managers) {
+        if Some(id) != lagging {
+            tick_manager(manager);
+        }
+    }
+}
+
+/// Records a tick for the properties, which judge the state before anything expires.
+fn record_tick(world: &mut World, calm: bool) {
     let waited = world.managers.iter().any(|manager| manager.waits());
     let held = world.managers.iter().any(|manager| manager.holds().is_some());
     if world.server.lock.is_some() || held || !waited {
@@ -271,36 +301,41 @@ fn tick(config: &Config, world: &mut World, lagging: Option<u8>, calm: bool) {
     } else if calm {
         world.ghost.idle += 1;
     }
+
     world.ghost.hoarded |= calm && is_hoarded(world);
-    world.server.time += config.block;
     world.ghost.kept = world.ghost.kept.saturating_sub(1);
+}
+
+fn tick_server(config: &Config, world: &mut World) {
+    world.server.time += config.block;
+
     if world.server.lock.is_some_and(|record| record.ttl <= 1) {
         lock_expires(world);
     } else if let Some(record) = &mut world.server.lock {
         record.ttl -= 1;
     }
+
     if world.server.waiting_ttl == 1 {
         world.server.clear_list();
     }
     world.server.waiting_ttl = world.server.waiting_ttl.saturating_sub(1);
-    for (id, manager) in (0..).zip(&mut world.managers) {
-        if Some(id) == lagging {
-            continue;
+}
+
+fn tick_manager(manager: &mut Manager) {
+    match &mut manager.phase {
+        Phase::Registered { timer: Some(timer), .. } | Phase::Yielded { timer } => {
+            *timer = timer.saturating_sub(1);
         }
-        match &mut manager.phase {
-            Phase::Registered { timer: Some(timer), .. } | Phase::Yielded { timer } => {
-                *timer = timer.saturating_sub(1);
-            }
-            Phase::Holding(lease) => lease.validity = lease.validity.saturating_sub(1),
-            Phase::Retaining { lease, timer } => {
-                lease.validity = lease.validity.saturating_sub(1);
-                *timer = timer.saturating_sub(1);
-            }
-            _ => {}
+        Phase::Holding(lease) => lease.validity = lease.validity.saturating_sub(1),
+        Phase::Retaining { lease, timer } => {
+            lease.validity = lease.validity.saturating_sub(1);
+            *timer = timer.saturating_sub(1);
         }
-        for flight in &mut manager.flights {
-            flight.validity = flight.validity.saturating_sub(1);
-        }
+        _ => {}
+    }
+
+    for flight in &mut manager.flights {
+        flight.validity = flight.validity.saturating_sub(1);
     }
 }
 
@@ -312,6 +347,7 @@ fn is_hoarded(world: &World) -> bool {
             matches!(&manager.phase, Phase::Retaining { lease, .. } if lease.token == token)
         })
     };
+
     !world.server.waiting.is_empty()
         && world.server.lock.is_some_and(|record| record.marked && is_retained(record.token))
 }

@@ -112,11 +112,14 @@ impl Iterator for Trace {
 
     fn next(&mut self) -> Option<Step> {
         self.left = self.left.checked_sub(1)?;
+
         let mut actions = Vec::new();
         crate::action::collect(&self.model.config, &self.world, &mut actions);
         let action = *actions.choose_weighted(&mut self.random, weight).ok()?;
+
         let before = self.world.clone();
         let effects = step::apply(&self.model.config, &mut self.world, action);
+
         let mut step = Step {
             action,
             push: None,
@@ -127,6 +130,7 @@ impl Iterator for Trace {
             began: None,
             after: View::from(&self.world),
         };
+
         if let Some(manager) = action.manager() {
             let of = |world: &World| world.managers[usize::from(manager)].clone();
             record_manager(&mut step, &of(&before), &of(&self.world));
@@ -134,6 +138,7 @@ impl Iterator for Trace {
                 .section
                 .map(|section| SectionView { manager, fencing_token: section.fencing_token });
         }
+
         Some(step)
     }
 }
@@ -151,6 +156,7 @@ fn record_manager(step: &mut Step, before: &Manager, after: &Manager) {
         }
         _ => {}
     }
+
     step.sent = after.flights.iter().skip(known).map(|flight| flight.request).collect();
     step.kept = after.unsent.iter().skip(before.unsent.len()).copied().collect();
 }

@@ -183,6 +183,7 @@ impl ServedView {
     pub(crate) fn new(served: Served, world: &World) -> Self {
         let others = !world.server.waiting.is_empty();
         let foreign = world.server.lock.is_some_and(|record| record.token == Token::FOREIGN);
+
         let response = match served.reply {
             Reply::Acquired { block, .. } => Response::Acquired { block, others },
             Reply::Busy { ttl } => Response::Busy { ttl, foreign },
@@ -193,6 +194,7 @@ impl ServedView {
             Reply::Lost if served.request.takes_back().is_some() => Response::NotHeld,
             Reply::Lost => Response::Lost,
         };
+
         Self { request: served.request, response, published: served.published }
     }
 }

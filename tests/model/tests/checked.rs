@@ -11,6 +11,7 @@ fn assert_holds(config: Config) -> usize {
     let checker =
         LockModel::new(config).checker().threads(2).finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.spawn_bfs().join();
+
     checker.assert_properties();
     checker.unique_state_count()
 }
@@ -28,16 +29,18 @@ fn assert_needed(rule: Broken, property: &'static str, config: Config) {
     assert!(checker.discovery(property).is_some(), "{rule:?} does not violate {property:?}");
 
     let states = checker.state_count().min(COMPARED);
+    assert_holds_in_first(states, config);
+}
+
+/// Checks only the first `states` states that the search generates.
+fn assert_holds_in_first(states: usize, config: Config) {
     let checker = LockModel::new(config)
         .checker()
         .threads(2)
         .target_state_count(states)
         .finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.spawn_bfs().join();
-    assert_no_violation(&checker);
-}
 
-fn assert_no_violation(checker: &impl Checker<LockModel>) {
     for property in properties::ALWAYS {
         assert!(checker.discovery(property).is_none(), "{property:?} is violated");
     }
@@ -74,12 +77,7 @@ fn properties_hold_with_two_faults_other_than_cuts() {
 /// An exhaustive search of this configuration would take too long.
 #[test]
 fn properties_hold_in_the_first_million_states_with_two_faults() {
-    let checker = LockModel::new(faults(2, Kinds::ALL))
-        .checker()
-        .threads(2)
-        .target_state_count(1_000_000)
-        .finish_when(HasDiscoveries::AnyFailures);
-    assert_no_violation(&checker.spawn_bfs().join());
+    assert_holds_in_first(1_000_000, faults(2, Kinds::ALL));
 }
 
 #[test]
@@ -98,12 +96,8 @@ fn properties_hold_with_leases_of_different_lengths() {
 fn properties_hold_with_unfenced_waiters() {
     assert_holds(Config { unfenced: true, renewals: 1, yields: 1, ..cancels(1) });
     assert_holds(Config { unfenced: true, waiters: 1, cancels: 1, ..Config::default() });
-    let checker = LockModel::new(Config { unfenced: true, ..faults(2, Kinds::ALL) })
-        .checker()
-        .threads(2)
-        .target_state_count(1_000_000)
-        .finish_when(HasDiscoveries::AnyFailures);
-    assert_no_violation(&checker.spawn_bfs().join());
+
+    assert_holds_in_first(1_000_000, Config { unfenced: true, ..faults(2, Kinds::ALL) });
 }
 
 #[test]
@@ -127,12 +121,8 @@ fn properties_hold_with_retained_leases() {
     assert_holds(Config { managers: 3, waiters: 1, retains: 1, ..cancels(1) });
     assert_holds(Config { mixed: true, retains: 1, ..cancels(1) });
     assert_holds(Config { waiters: 1, retains: 1, cancels: 1, ..Config::default() });
-    let checker = LockModel::new(Config { retains: 2, ..faults(2, Kinds::ALL) })
-        .checker()
-        .threads(2)
-        .target_state_count(1_000_000)
-        .finish_when(HasDiscoveries::AnyFailures);
-    assert_no_violation(&checker.spawn_bfs().join());
+
+    assert_holds_in_first(1_000_000, Config { retains: 2, ..faults(2, Kinds::ALL) });
 }
 
 #[test]
@@ -140,12 +130,8 @@ fn kept_locks() {
     assert_holds(Config { keeps: true, renewals: 1, yields: 1, ..cancels(1) });
     assert_holds(Config { keeps: true, managers: 3, waiters: 1, ..cancels(1) });
     assert_holds(Config { keeps: true, waiters: 1, cancels: 1, ..Config::default() });
-    let checker = LockModel::new(Config { keeps: true, ..faults(2, Kinds::ALL) })
-        .checker()
-        .threads(2)
-        .target_state_count(1_000_000)
-        .finish_when(HasDiscoveries::AnyFailures);
-    assert_no_violation(&checker.spawn_bfs().join());
+
+    assert_holds_in_first(1_000_000, Config { keeps: true, ..faults(2, Kinds::ALL) });
 }
 
 #[test]
@@ -308,6 +294,7 @@ fn a_token_that_joins_the_list_marks_the_record() {
 fn fair_requests_may_go_ahead_of_the_list() {
     assert_holds(Config { fair: true, ..cancels(1) });
     assert_holds(Config { fair: true, managers: 3, waiters: 1, ..cancels(1) });
+
     assert_needed(
         Broken::FairPassWithoutMark,
         properties::YIELDS,

@@ -36,7 +36,7 @@ fn properties_hold_with_more_calls_and_faults() {
 
 #[test]
 fn each_shortcut_has_a_counterexample() {
-    for (shortcut, model, property) in [
+    let cases = [
         (Shortcut::AnyHolderTakesParcels, ONE_FAULT, AT_MOST_ONCE),
         (Shortcut::MemberWithdraws, ONE_FAULT, REFUSED_NEVER_RUNS),
         (Shortcut::JoinIsResent, ONE_FAULT, REFUSED_NEVER_RUNS),
@@ -51,7 +51,9 @@ fn each_shortcut_has_a_counterexample() {
         (Shortcut::RecordIsNotRestored, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::ShortVerdict, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::MemberNeverGivesUp, ONE_FAULT, CALLS_END),
-    ] {
+    ];
+
+    for (shortcut, model, property) in cases {
         // A shortcut may violate other properties first, so the search waits for this one.
         let wanted = HasDiscoveries::AllOf(BTreeSet::from([property]));
         let checker = FleetModel { shortcut: Some(shortcut), ..model }.checker();

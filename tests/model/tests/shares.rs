@@ -27,14 +27,16 @@ fn writers_run_alone_and_permits_stay_within_their_bound() {
 
 #[test]
 fn each_broken_rule_has_a_counterexample() {
-    for (rule, clients, property) in [
+    let cases = [
         (BrokenRule::ShortShareEndsTheRecord, READERS, WRITER_IS_ALONE),
         (BrokenRule::WriterTakesBarredRecord, READERS, WRITER_IS_ALONE),
         (BrokenRule::LocalReaderGetsFullLease, READERS, WRITER_IS_ALONE),
         (BrokenRule::BarForAnyWriter, READERS, BARS_ARE_FOR_THE_LIVING),
         (BrokenRule::ExtensionRevives, PERMITS, PERMITS_ARE_BOUNDED),
         (BrokenRule::AdmissionIgnoresTheBound, &[(Permit, 1); 4], PERMITS_ARE_BOUNDED),
-    ] {
+    ];
+
+    for (rule, clients, property) in cases {
         let checker = model(clients, 3, Some(rule)).checker();
         let checked = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         assert!(checked.discovery(property).is_some(), "{rule:?}");
@@ -43,12 +45,14 @@ fn each_broken_rule_has_a_counterexample() {
 
 #[test]
 fn silent_waiters_stall_the_key_once() {
-    for (roles, rule) in [
+    let cases = [
         ([Writer, Writer, Writer, Writer], BrokenRule::ExpiredGrantIsIgnored),
         ([Reader, Writer, Writer, Reader], BrokenRule::ExpiredGrantIsIgnored),
         ([Permit, Permit, Permit, Permit], BrokenRule::ExpiredGrantIsIgnored),
         ([Writer, Writer, Reader, Reader], BrokenRule::ExpiredBarIsIgnored),
-    ] {
+    ];
+
+    for (roles, rule) in cases {
         let second_stall = |broken| {
             let clients = roles.map(|role| (role, 3));
             let checker = SharesModel { silent: 2, ..model(&clients, 2, broken) }.checker();

@@ -32,6 +32,7 @@ fn a_seed_gives_the_same_walk_each_time() {
     let walk = |seed| trace(large(), seed, 300).collect::<Vec<Step>>();
     assert_eq!(walk(1), walk(1));
     assert_ne!(walk(1), walk(2));
+
     let longest = (1..10).map(|seed| walk(seed).len()).max();
     assert!(longest > Some(100), "only {longest:?} steps");
     assert_eq!(trace(large(), 1, 7).count(), 7);
@@ -52,17 +53,19 @@ fn a_walk_reports_violated_properties() {
     let broken = Config { broken: Some(Broken::DeleteWithoutCompare), ..large() };
     let violates = |seed| {
         let mut walk = trace(broken.clone(), seed, 500);
-        std::iter::from_fn(|| walk.next().map(|_| walk.violated())).any(|names| !names.is_empty())
+        while walk.next().is_some() {
+            if !walk.violated().is_empty() {
+                return true;
+            }
+        }
+        false
     };
+
     assert!((0..200).any(violates));
 }
 
 #[test]
 fn walks_cover_the_actions_responses_and_phases() {
-    let mut actions = BTreeSet::new();
-    let mut responses = BTreeSet::new();
-    let mut phases = BTreeSet::new();
-    let mut foreign = Vec::new();
     let configs = [
         large(),
         Config { foreign: true, ..large() },
@@ -70,11 +73,17 @@ fn walks_cover_the_actions_responses_and_phases() {
         Config { unfenced: true, ..large() },
         Config { retains: 0, ..large() },
     ];
+
+    let mut actions = BTreeSet::new();
+    let mut responses = BTreeSet::new();
+    let mut phases = BTreeSet::new();
+    let mut foreign = Vec::new();
     for config in configs {
         for seed in 0..300 {
             for step in trace(config.clone(), seed, 500) {
                 actions.insert(name(step.action));
                 phases.extend(step.after.managers.iter().map(|manager| name(manager.phase)));
+
                 let Some(served) = step.served else { continue };
                 responses.insert(name(served.response));
                 if let Response::Busy { foreign: true, .. } = served.response {
@@ -83,9 +92,12 @@ fn walks_cover_the_actions_responses_and_phases() {
             }
         }
     }
+
     assert_eq!(actions, Action::NAMES.map(String::from).into());
+
     let all = ["Acquired", "Busy", "Free", "Kept", "Lost", "NotHeld", "Released", "Taken"];
     assert_eq!(responses, all.map(String::from).into());
+
     let all = [
         "Yielded",
         "Requesting",
@@ -97,6 +109,7 @@ fn walks_cover_the_actions_responses_and_phases() {
         "Retaining",
     ];
     assert_eq!(phases, all.map(String::from).into());
+
     assert!(!foreign.is_empty() && foreign.iter().all(|&lock| lock == Some(Token::FOREIGN)));
 }
 
@@ -106,63 +119,77 @@ fn a_step_reports_effects_that_match_its_states() {
     for seed in 0..300 {
         let walk = trace(Config { unfenced: seed % 2 == 0, ..large() }, seed, 500);
         let mut before = walk.view();
+
         for step in walk {
             let context = format!("with seed {seed}: {step:?}");
             if let Some(id) = step.action.manager() {
                 let id = usize::from(id);
-                let (then, now) = (&before.managers[id], &step.after.managers[id]);
-                let requests = |manager: &ManagerView| {
-                    manager.flights.iter().map(|&(request, _)| request).collect::<Vec<_>>()
-                };
-                let stay = match step.action {
-                    Action::Reply(_) => requests(then).split_off(1),
-                    Action::Cut(..) | Action::Crash(..) => Vec::new(),
-                    _ => requests(then),
-                };
-                if !matches!(step.action, Action::Overtake(_)) {
-                    assert_eq!(requests(now), [stay, step.sent.clone()].concat(), "{context}");
-                }
-                match step.action {
-                    Action::Reply(_) => {
-                        let first = then.flights.first().copied();
-                        assert_eq!(
-                            step.completed.map(|request| (request, true)),
-                            first,
-                            "{context}"
-                        );
-                    }
-                    Action::Push(_, push) => {
-                        assert_eq!(step.push, Some(then.pushes[push]))
-                    }
-                    Action::Reconnect(_) => {
-                        assert!(step.sent.starts_with(&then.unsent), "{context}")
-                    }
-                    _ => {}
-                }
+                assert_messages_match(
+                    &step,
+                    &before.managers[id],
+                    &step.after.managers[id],
+                    &context,
+                );
             } else {
                 assert!(step.sent.is_empty() && step.served.is_none(), "{context}");
             }
-            if let Some(served) = &step.served {
-                match served.response {
-                    Response::Acquired { block, others } => {
-                        if let Some(block) = block {
-                            assert!(block.left() > 0, "{context}");
-                            assert_eq!(step.after.fence, Some(block.high), "{context}");
-                        }
-                        assert_eq!(others, !step.after.waiting.is_empty(), "{context}");
-                    }
-                    Response::Busy { ttl, .. } => {
-                        assert_eq!(step.after.lock.map(|lock| lock.ttl), Some(ttl), "{context}");
-                    }
-                    Response::Free => assert_eq!(step.after.lock, None, "{context}"),
-                    _ => {}
-                }
-            }
+
+            assert_response_matches(&step, &context);
             if let Some(began) = step.began {
                 let phase = step.after.managers[usize::from(began.manager)].phase;
                 assert!(matches!(phase, PhaseView::Holding { .. }), "{context}");
             }
+
             before = step.after;
         }
+    }
+}
+
+fn assert_messages_match(step: &Step, then: &ManagerView, now: &ManagerView, context: &str) {
+    let requests = |manager: &ManagerView| {
+        manager.flights.iter().map(|&(request, _)| request).collect::<Vec<_>>()
+    };
+
+    let stay = match step.action {
+        Action::Reply(_) => requests(then).split_off(1),
+        Action::Cut(..) | Action::Crash(..) => Vec::new(),
+        _ => requests(then),
+    };
+    if !matches!(step.action, Action::Overtake(_)) {
+        assert_eq!(requests(now), [stay, step.sent.clone()].concat(), "{context}");
+    }
+
+    match step.action {
+        Action::Reply(_) => {
+            let first = then.flights.first().copied();
+            let completed = step.completed.map(|request| (request, true));
+            assert_eq!(completed, first, "{context}");
+        }
+        Action::Push(_, push) => {
+            assert_eq!(step.push, Some(then.pushes[push]))
+        }
+        Action::Reconnect(_) => {
+            assert!(step.sent.starts_with(&then.unsent), "{context}")
+        }
+        _ => {}
+    }
+}
+
+fn assert_response_matches(step: &Step, context: &str) {
+    let Some(served) = &step.served else { return };
+
+    match served.response {
+        Response::Acquired { block, others } => {
+            if let Some(block) = block {
+                assert!(block.left() > 0, "{context}");
+                assert_eq!(step.after.fence, Some(block.high), "{context}");
+            }
+            assert_eq!(others, !step.after.waiting.is_empty(), "{context}");
+        }
+        Response::Busy { ttl, .. } => {
+            assert_eq!(step.after.lock.map(|lock| lock.ttl), Some(ttl), "{context}");
+        }
+        Response::Free => assert_eq!(step.after.lock, None, "{context}"),
+        _ => {}
     }
 }

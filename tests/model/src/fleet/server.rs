@@ -98,6 +98,7 @@ impl Server {
     /// Closes the group and returns its parcels, which stay in the record.
     pub(super) fn take(&mut self, group: Id) -> Vec<Id> {
         self.pointer.take_if(|open| *open == group);
+
         let unfinished = self.groups.get(&group).filter(|group| !group.is_finished);
         unfinished.map_or_else(Vec::new, |group| group.fields.keys().copied().collect())
     }
@@ -116,6 +117,8 @@ impl Server {
     pub(super) fn remove_parcel(&mut self, group: Id, parcel: Id) -> Option<()> {
         let is_open = self.pointer == Some(group);
         let group = self.groups.get_mut(&group).filter(|group| is_open && !group.is_finished)?;
-        group.fields.remove(&parcel).map(drop)
+
+        group.fields.remove(&parcel)?;
+        Some(())
     }
 }

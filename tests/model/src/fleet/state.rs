@@ -90,15 +90,20 @@ impl FleetState {
             FleetAction::Refuse(call) => self.end(call, Outcome::Refused),
             FleetAction::Join(call, fit) => self.join(model, call, fit),
             FleetAction::JoinWithoutReply(call) => self.join_without_reply(model, call),
-            FleetAction::Restore(call) => self.server.restore(self.led_group(call)?),
+            FleetAction::Restore(call) => {
+                let group = self.led_group(call)?;
+                self.server.restore(group);
+            }
             FleetAction::Stall => self.server.stall(model),
             FleetAction::TimeOut(call) => {
-                self.pending.insert(self.led_group(call)?, Verdict::new());
+                let group = self.led_group(call)?;
+                self.pending.insert(group, Verdict::new());
                 self.calls[call].phase = Phase::Unposted;
             }
             FleetAction::Take(call) => {
                 let group = self.led_group(call)?;
-                self.calls[call].phase = Phase::Running { group, parcels: self.server.take(group) };
+                let parcels = self.server.take(group);
+                self.calls[call].phase = Phase::Running { group, parcels };
             }
             FleetAction::TakeWithoutReply(call) => {
                 let group = self.led_group(call)?;
@@ -108,7 +113,8 @@ impl FleetState {
             FleetAction::Run(call, body) => self.run_group(model, call, body)?,
             FleetAction::Finish(position) => {
                 let group = *self.pending.keys().nth(position)?;
-                self.server.finish(group, self.pending.remove(&group)?);
+                let verdict = self.pending.remove(&group)?;
+                self.server.finish(group, verdict);
             }
             FleetAction::FinishWithoutReply(position) => {
                 let (&group, verdict) = self.pending.iter().nth(position)?;
@@ -135,12 +141,16 @@ impl FleetState {
                 }
             }
         }
+
         self.has_crashed_or_lost_data |= action.is_crash_or_data_loss();
-        self.faults_left -= u8::from(action.is_fault());
+        if action.is_fault() {
+            self.faults_left -= 1;
+        }
         if self.faults_left == 0 {
             // No failover can follow, so states that differ only in the replica are equivalent.
             self.replica = None;
         }
+
         Some(())
     }
 
@@ -174,9 +184,12 @@ impl FleetState {
     fn join(&mut self, model: &FleetModel, call: usize, fit: Fit) {
         let (named, new) = self.join_arguments(model, call);
         let reply = self.server.join(model, named, new, fit);
+
         let call = &mut self.calls[call];
         // A *try* does not store its ID, so the model need not count that ID as used.
-        call.joins += u8::from(!matches!(reply, JoinReply::Try(_)));
+        if !matches!(reply, JoinReply::Try(_)) {
+            call.joins += 1;
+        }
         call.phase = match reply {
             JoinReply::Try(open) => open.map_or(Phase::Unposted, Phase::Redirected),
             JoinReply::Joined(group) => Phase::Member { group, parcel: new },
@@ -188,11 +201,13 @@ impl FleetState {
     fn join_without_reply(&mut self, model: &FleetModel, call: usize) {
         let (named, new) = self.join_arguments(model, call);
         self.late.insert(Request::Join { named, new });
+
         let call = &mut self.calls[call];
         if model.takes(Shortcut::JoinIsResent) {
             call.phase = Phase::Resending(named);
             return;
         }
+
         call.joins += 1;
         call.phase = match named {
             Some(group) if !model.takes(Shortcut::NoReplyMeansReturned) => {
@@ -200,6 +215,7 @@ impl FleetState {
             }
             _ => Phase::Unposted,
         };
+
         if !model.takes(Shortcut::NoEmptyVerdict) {
             self.pending.insert(new, Verdict::new());
         }
@@ -212,6 +228,7 @@ impl FleetState {
         if let Body::Skips(position) = body {
             parcels.remove(position);
         }
+
         self.run_here(leader);
         let mut verdict = Verdict::new();
         for parcel in parcels {
@@ -222,6 +239,7 @@ impl FleetState {
                 verdict.insert(parcel, Field::Failure);
             }
         }
+
         self.pending.insert(group, verdict);
         Some(())
     }
@@ -230,14 +248,18 @@ impl FleetState {
     fn read(&mut self, call: usize) -> Option<()> {
         let Phase::Member { group, parcel } = self.calls[call].phase else { return None };
         let field = self.server.read(group).and_then(|verdict| verdict.get(&parcel));
-        self.calls[call].phase =
-            field.map_or(Phase::Unposted, |field| Phase::Ended(Outcome::Received(*field)));
+
+        self.calls[call].phase = match field {
+            Some(field) => Phase::Ended(Outcome::Received(*field)),
+            None => Phase::Unposted,
+        };
         Some(())
     }
 
     fn remove_parcel(&mut self, model: &FleetModel, call: usize) -> Option<()> {
         let Phase::Member { group, parcel } = self.calls[call].phase else { return None };
         self.server.remove_parcel(group, parcel)?;
+
         if model.takes(Shortcut::AnyHolderTakesParcels) {
             self.run_here(call);
         } else {
@@ -255,9 +277,12 @@ impl FleetState {
                 self.late.remove(&request);
                 self.server.join(model, named, new, fit);
             }
-            Request::Take(group) => drop(self.server.take(group)),
+            Request::Take(group) => {
+                self.server.take(group);
+            }
             Request::Finish(group, verdict) => self.server.finish(group, verdict),
         }
+
         Some(())
     }
 }

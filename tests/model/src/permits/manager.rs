@@ -86,7 +86,10 @@ impl Manager {
     }
 
     pub(super) fn arrive(&mut self, model: &PermitsModel, now: u8, limit: u8) {
-        (self.callers, self.waiters, self.limit) = (self.callers - 1, self.waiters + 1, limit);
+        self.callers -= 1;
+        self.waiters += 1;
+        self.limit = limit;
+
         self.settle(model, now);
     }
 
@@ -126,10 +129,12 @@ impl Manager {
             Succession::Yield => {
                 self.requests.push_back((Request::Yield(permit.token), now));
                 if self.phase == Phase::Idle && self.wants_more() {
-                    self.phase = Phase::Registered { token: self.new_token(), listed: false };
+                    let token = self.new_token();
+                    self.phase = Phase::Registered { token, listed: false };
                 }
             }
         }
+
         if !model.breaks(BrokenRule::NoRequestAfterRelease) {
             self.settle(model, now);
         }
@@ -141,13 +146,16 @@ impl Manager {
             tokens.truncate(1);
         }
         self.release(now, tokens);
-        self.phase = Phase::Registered { token: self.new_token(), listed: false };
+
+        let token = self.new_token();
+        self.phase = Phase::Registered { token, listed: false };
         self.settle(model, now);
     }
 
     pub(super) fn notify(&mut self, model: &PermitsModel, now: u8) {
         let Some(push) = self.pushes.pop_front() else { return };
         let is_held = self.permits.iter().any(|permit| permit.token == push.token());
+
         match &mut self.phase {
             // After a yield, the timer sends the request.
             Phase::Registered { token, listed } if *token == push.token() => {
@@ -167,6 +175,7 @@ impl Manager {
     pub(super) fn read(&mut self, model: &PermitsModel, now: u8) {
         let Some((request, sent_at, reply)) = self.replies.pop_front() else { return };
         let valid_until = sent_at + model.expire;
+
         match (request, reply, self.phase.clone()) {
             (
                 Request::Share(sent),
@@ -175,11 +184,14 @@ impl Manager {
             ) if sent == tokens => {
                 let used = if now < valid_until { granted.min(self.waiters) } else { 0 };
                 self.waiters -= used;
-                self.permits
-                    .extend(tokens[..used].iter().map(|&token| Permit { token, valid_until }));
+                for &token in &tokens[..used] {
+                    self.permits.push(Permit { token, valid_until });
+                }
+
                 let listed = has_joined || listed && granted == 0;
                 let next = tokens.get(granted).copied();
                 self.phase = next.map_or(Phase::Idle, |token| Phase::Registered { token, listed });
+
                 let is_granted = next.is_some() && notified == next && self.waiters > 0;
                 // The waiting token leaves the list first, so that it is not granted a surplus
                 // permit.
@@ -189,36 +201,49 @@ impl Manager {
                 if used < granted && !model.breaks(BrokenRule::SurplusIsKept) {
                     self.release(now, tokens[used..granted].to_vec());
                 }
+
                 match next {
                     Some(next) if is_granted => self.request(model, now, next, true),
                     _ => self.settle(model, now),
                 }
             }
             (Request::Extend(tokens), Reply::Found(found), _) => {
-                let renews_all =
-                    model.breaks(BrokenRule::OneEntryRenewsAll) && found.contains(&true);
-                // A renewal does not revive an expired lease.
-                for permit in self.permits.iter_mut().filter(|permit| now < permit.valid_until) {
-                    let position = tokens.iter().position(|token| *token == permit.token);
-                    if renews_all || position.is_some_and(|position| found[position]) {
-                        permit.valid_until = permit.valid_until.max(valid_until);
-                    }
-                }
+                self.extend_leases(model, now, &tokens, &found, valid_until);
             }
             _ => {}
         }
     }
 
+    /// Handles the reply to a renewal, in which `found` says which of the `tokens` had an entry.
+    fn extend_leases(
+        &mut self,
+        model: &PermitsModel,
+        now: u8,
+        tokens: &[Token],
+        found: &[bool],
+        valid_until: u8,
+    ) {
+        let renews_all = model.breaks(BrokenRule::OneEntryRenewsAll) && found.contains(&true);
+
+        // A renewal does not revive an expired lease.
+        for permit in self.permits.iter_mut().filter(|permit| now < permit.valid_until) {
+            let position = tokens.iter().position(|token| *token == permit.token);
+            if renews_all || position.is_some_and(|position| found[position]) {
+                permit.valid_until = permit.valid_until.max(valid_until);
+            }
+        }
+    }
+
     /// Leaves the waiting list if no caller waits or the token's limit is outdated.
     fn leave_list(&mut self, model: &PermitsModel, now: u8) {
-        if let Phase::Registered { token, listed } = self.phase {
-            let is_raised =
-                token.limit < self.limit && !model.breaks(BrokenRule::WaitingTokenKeepsItsLimit);
-            if self.waiters == 0 || is_raised {
-                self.phase = Phase::Idle;
-                if listed {
-                    self.release(now, vec![token]);
-                }
+        let Phase::Registered { token, listed } = self.phase else { return };
+
+        let is_raised =
+            token.limit < self.limit && !model.breaks(BrokenRule::WaitingTokenKeepsItsLimit);
+        if self.waiters == 0 || is_raised {
+            self.phase = Phase::Idle;
+            if listed {
+                self.release(now, vec![token]);
             }
         }
     }
@@ -226,6 +251,7 @@ impl Manager {
     /// Requests permits if callers need them.
     fn settle(&mut self, model: &PermitsModel, now: u8) {
         self.leave_list(model, now);
+
         if self.phase == Phase::Idle && self.wants_more() {
             let token = self.new_token();
             self.request(model, now, token, false);
@@ -240,8 +266,12 @@ impl Manager {
         let room = usize::from(self.limit).saturating_sub(self.permits.len());
         let is_earlier = model.managers[self.number].0 == Kind::Earlier;
         let count = if is_earlier { 1 } else { self.waiters.min(room) };
-        let tokens: Vec<_> =
-            [first].into_iter().chain((1..count).map(|_| self.new_token())).collect();
+
+        let mut tokens = vec![first];
+        for _ in 1..count {
+            tokens.push(self.new_token());
+        }
+
         self.requests.push_back((Request::Share(tokens.clone()), now));
         self.phase = Phase::Requesting { tokens, notified: None, listed };
     }

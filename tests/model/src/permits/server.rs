@@ -134,62 +134,95 @@ impl Script<'_> {
 
     /// Grants permits to the first waiting tokens that fit. The requester needs no push.
     fn admit(&mut self, requester: Option<Token>) {
-        while let Some(&first) = self.server.waiting.first().filter(|first| self.fits(**first)) {
+        while let Some(&first) = self.server.waiting.first()
+            && self.fits(first)
+        {
             if self.reset_list() {
                 return;
             }
 
             self.grant(first);
-            self.pushes.extend((requester != Some(first)).then_some(Push::Grant(first)));
+            if requester != Some(first) {
+                self.pushes.push(Push::Grant(first));
+            }
         }
     }
 
     fn share(&mut self, tokens: &[Token]) -> Reply {
-        let (first, expire) = (tokens[0], self.model.expire);
+        let first = tokens[0];
+        let expire = self.model.expire;
         let has_entry = |script: &Self| script.server.entries.contains_key(&first);
         self.server.is_plain_grant = false;
+
         // A manager that polls takes a yielded permit ahead of the waiting list.
         if !has_entry(self) && !self.server.entries.is_empty() && self.listens(first) {
             self.admit(Some(first));
         }
+
         let mut granted = 0;
         if has_entry(self) || self.fits(first) {
             self.add(first, expire);
             self.admit(None);
-            let is_unbounded = self.model.breaks(BrokenRule::FurtherTokensIgnoreTheBound);
             granted = 1;
-            while let Some(&next) =
-                tokens.get(granted).filter(|next| is_unbounded || self.fits(**next))
+
+            let is_unbounded = self.model.breaks(BrokenRule::FurtherTokensIgnoreTheBound);
+            while let Some(&next) = tokens.get(granted)
+                && (is_unbounded || self.fits(next))
             {
                 self.add(next, expire);
                 granted += 1;
             }
         }
+
         let next = tokens.get(granted).filter(|next| self.listens(**next));
-        self.server.unclaimed.retain(|token| Some(token) != next);
-        self.server.waiting.extend(next.filter(|next| !self.server.waiting.contains(next)));
+        if let Some(next) = next {
+            self.server.unclaimed.remove(next);
+            if !self.server.waiting.contains(next) {
+                self.server.waiting.push(*next);
+            }
+        }
+
         Reply::Share { granted, listed: next.is_some() }
     }
 
     fn extend(&mut self, tokens: &[Token]) -> Reply {
         let end = self.now + self.model.expire;
-        let extend = |token| self.server.entries.get_mut(token).map(|ends| *ends = end).is_some();
-        Reply::Found(tokens.iter().map(extend).collect())
+
+        let mut found = Vec::new();
+        for token in tokens {
+            let entry = self.server.entries.get_mut(token);
+            found.push(entry.is_some());
+            if let Some(expiry) = entry {
+                *expiry = end;
+            }
+        }
+
+        Reply::Found(found)
     }
 
     fn release(&mut self, tokens: &[Token], yields: bool) -> Vec<bool> {
         let has_shares = !self.server.entries.is_empty() && !self.server.is_plain_grant;
+        let mut found = Vec::new();
+
         // The script releases several tokens at once only from a record of shares.
         if !has_shares && tokens.len() > 1 {
-            return tokens.iter().flat_map(|token| self.release(&[*token], yields)).collect();
+            for &token in tokens {
+                let had_entry = self.release(&[token], yields);
+                found.extend(had_entry);
+            }
+            return found;
         }
+
         self.server.waiting.retain(|token| !tokens.contains(token));
         self.server.unclaimed.retain(|token| !tokens.contains(token));
-        let found =
-            tokens.iter().map(|token| self.server.entries.remove(token).is_some()).collect();
+        for token in tokens {
+            let entry = self.server.entries.remove(token);
+            found.push(entry.is_some());
+        }
+
         let is_free = self.server.entries.is_empty();
-        self.server.is_plain_grant &= !is_free;
         if is_free {
+            self.server.is_plain_grant = false;
             self.reset_list();
         }
 
@@ -205,6 +238,7 @@ impl Script<'_> {
             _ if has_shares => self.admit(None),
             _ => {}
         }
+
         found
     }
 }
