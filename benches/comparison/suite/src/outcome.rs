@@ -29,6 +29,8 @@ pub(crate) struct Outcome {
     pub(crate) purchases: u64,
     /// How many updates of the stock this process has made. Each serves one group of buyers.
     pub(crate) groups: u64,
+    /// The total time of those groups' bodies.
+    pub(crate) in_bodies: Duration,
 }
 
 impl Outcome {

@@ -61,6 +61,8 @@ pub(crate) struct Sample {
     pub(crate) mongodb_cpu: Duration,
     /// Only in the sale: the number of sections, each of which serves a group of buyers.
     pub(crate) groups: u64,
+    /// Only in the sale: the total time of those sections' bodies.
+    pub(crate) in_bodies: Duration,
     /// Only for [`Figure::Fairness`].
     pub(crate) fairness: Option<Fairness>,
 }
@@ -110,6 +112,7 @@ impl Sample {
             machine_cpu: Duration::ZERO,
             mongodb_cpu: Duration::ZERO,
             groups: 0,
+            in_bodies: Duration::ZERO,
             fairness: None,
         }
     }
@@ -308,6 +311,7 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
         machine_cpu: Duration::ZERO,
         mongodb_cpu: Duration::ZERO,
         groups: outcomes.iter().map(|outcome| outcome.groups).sum(),
+        in_bodies: outcomes.iter().map(|outcome| outcome.in_bodies).sum(),
         fairness: if figure == Figure::Fairness { Fairness::new(&outcomes) } else { None },
     };
     let mut sections = Vec::new();

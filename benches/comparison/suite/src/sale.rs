@@ -105,7 +105,8 @@ impl Buyers {
             seller.locks.drain(Duration::from_secs(80)).await;
         }
         let groups = self.sellers.iter().map(Seller::groups).sum();
-        Ok(Outcome { started, ended, cpu, groups, ..outcome })
+        let in_bodies = self.sellers.iter().map(Seller::time_in_bodies).sum();
+        Ok(Outcome { started, ended, cpu, groups, in_bodies, ..outcome })
     }
 
     async fn buy(&self) -> Result<Outcome, Error> {

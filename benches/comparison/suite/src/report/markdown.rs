@@ -38,6 +38,8 @@ const METHOD: &str = "\
 - Every implementation runs once in each round, in rotating order, in fresh processes that have already connected and
   loaded their scripts. Every figure in the results, charts and tables is the median of its rounds.
 - Each critical section records its start and end on `CLOCK_MONOTONIC`. An overlap or a failed acquisition counts as an error.
+- For *replies delayed by 0.5 ms*, a proxy on the same cores holds each chunk for at least 0.25 ms in each direction. Each caller
+  takes its own key 600 times, or 400 times with 64 callers.
 - *raw SET + EVALSHA* is the baseline: `SET NX PX` with a fixed pause between attempts, and a compare-and-delete script. It has
   no fencing token and no renewal. *raw, fenced* acquires with a script that also increments a counter. *raw, eight locks*
   acquires all or none with one script and releases with another.

@@ -4,7 +4,7 @@ use super::{format::Table, sale, targets};
 use crate::run::Results;
 
 /// The cases of [`targets::table`] that the README shows, each with the start of its sentence.
-const ROWS: [[&str; 2]; 3] = [
+const ROWS: [[&str; 2]; 4] = [
     [
         "4 processes with 250 callers each on one key",
         "1,000 callers in 4 processes pass through one lock in",
@@ -14,6 +14,10 @@ const ROWS: [[&str; 2]; 3] = [
         "64 callers take 48,000 free, unfenced locks in",
     ],
     ["one caller, free lock, unfenced", "A lone caller takes one in"],
+    [
+        "8 callers, replies delayed by 0.5 ms, unfenced",
+        "With replies delayed by 0.5 ms, 8 callers take 4,800 in",
+    ],
 ];
 
 /// Replaces each passage for which the run has all figures.

@@ -84,6 +84,8 @@ const METHOD: &str = "\
 - The time of a run includes the purchases that are in progress at its end. *Rounds* in a table of results is the range of the
   purchases a second, and *p50* and *p99* are the times of whole purchases.
 - *Group* is the mean number of buyers that one update of the stock serves.
+- *Body running* is the share of the time in which any process runs the body. No lock can exceed 100 %, so the rest is all that a faster
+  lock could gain with groups of this size. The lock-free strategies have no such figure, since their updates overlap.
 - *CPU* is the CPU time of the processes, Redis and MongoDB together, as a share of all cores.
 - MongoDB is a replica set of one member with its default write concern, so each write or commit waits for the journal. Each
   client has the driver's default pool of 10 connections.
@@ -180,26 +182,27 @@ pub(super) fn page(results: &Results<'_>, simulated: &str) -> String {
     format!("{text}{SIMULATED}\n{simulated}\n{METHOD}")
 }
 
-/// The sentences below the chart in the README. `None` if the run lacks one of their figures.
+/// The README's table. `None` if the run lacks one of its figures.
 pub(super) fn headline(results: &Results<'_>) -> Option<String> {
-    let ratio = |setup, ours, other| {
-        Some(digits(compare(results, setup, [ours, other], Measure::Rate)?.ratio()))
-    };
-    let saturation = match total_cpu(find(results, SIXTY_FOUR, Fleet)?) >= SATURATED {
-        true => ", which 64 processes saturate",
-        false => "",
-    };
-    Some(format!(
-        "With 4 processes, the plain lock sells {} times as fast as the plain lock-free update, and `combine` {} times as fast.\n\
-         `fleet` sells {} times as fast as the grouped update with 4 processes, and {} times as fast with 64.\n\
-         The processes, Redis and MongoDB share {} cores{saturation}.\n{}",
-        ratio(FOUR, Locked, LockFree)?,
-        ratio(FOUR, Combined, LockFree)?,
-        ratio(FOUR, Fleet, LockFreeGrouped)?,
-        ratio(SIXTY_FOUR, Fleet, LockFreeGrouped)?,
-        machine::cores(),
-        disturbance(results),
-    ))
+    let mut text = format!(
+        "| purchases a second: one item in MongoDB, 1,024 buyers, {} shared cores | 4 processes | 64 processes |\n|---|--:|--:|\n",
+        machine::cores()
+    );
+
+    for (strategy, name) in [
+        (Locked, "a plain lock"),
+        (Combined, "a lock with `combine`"),
+        (Fleet, "a lock with `fleet`"),
+        (LockFree, "no lock, one conditional update for each buyer"),
+        (LockFreeGrouped, "no lock, updates that you group yourself in each process"),
+    ] {
+        let figure =
+            |setup| Some(rate(Row::new("sale", find(results, setup, strategy)?).figure_us));
+        text += &format!("| {name} | {} | {} |\n", figure(FOUR)?, figure(SIXTY_FOUR)?);
+    }
+
+    let warning = disturbance(results);
+    Some(if warning.is_empty() { text } else { format!("{text}\n{warning}") })
 }
 
 /// Says whether `fleet` in 64 processes is limited by the machine's cores.
@@ -256,6 +259,14 @@ fn percent(share: f64) -> String {
     format!("{:.0} %", share * 100.0)
 }
 
+fn body_share(measured: &Measured) -> String {
+    if matches!(measured.case.kind, Kind::Sale(LockFree | LockFreeGrouped)) {
+        return "-".to_owned();
+    }
+
+    percent(median_of(measured, |sample| sample.in_bodies.as_secs_f64() * 1e3 / sample.wall_ms))
+}
+
 /// Every case.
 pub(super) fn table(results: &Results<'_>) -> Table {
     rows(results.cases.iter())
@@ -270,6 +281,7 @@ fn rows<'a>(cases: impl Iterator<Item = &'a Measured>) -> Table {
         "p50",
         "p99",
         "group",
+        "body running",
         "CPU",
         "errors",
     ];
@@ -284,6 +296,7 @@ fn rows<'a>(cases: impl Iterator<Item = &'a Measured>) -> Table {
             time(row.p50_us),
             time(row.p99_us),
             digits(median_of(measured, |sample| sample.acquired as f64 / sample.groups as f64)),
+            body_share(measured),
             percent(total_cpu(measured)),
             row.errors.to_string(),
         ]);

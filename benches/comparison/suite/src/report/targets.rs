@@ -27,6 +27,7 @@ const TIME: fn(&Sample) -> f64 = |sample| sample.figure_us;
 const SERVER_CPU: fn(&Sample) -> f64 = Sample::server_cpu_us_per_acquisition;
 
 const FENCED: Kind = Kind::CacheLock { background: false };
+const BACKGROUND: Kind = Kind::CacheLock { background: true };
 const ON_CLUSTER: Kind = Kind::OnCluster(Clustered::CacheLock);
 
 const RAW: &[Kind] = &[Kind::Raw { retry_ms: RETRY }];
@@ -38,7 +39,7 @@ const RSLOCK_ON_QUORUM: &[Kind] = &[Kind::OnQuorum(Voter::Rslock)];
 const ANY_PEER: &[Kind] = &[];
 
 #[rustfmt::skip]
-const TARGETS: [Target; 34] = {
+const TARGETS: [Target; 46] = {
     use {Kind::*, Workload::*};
     [
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: ANY_PEER, limit: 0.05 },
@@ -46,14 +47,26 @@ const TARGETS: [Target; 34] = {
         Target { measure: TIME, what: "hand-off to another process", workload: HandOff, variant: "", ours: FENCED, other: &[DirectGrant { raise: true }], limit: 1.3 },
         Target { measure: TIME, what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: &[RawFenced], limit: 1.1 },
         Target { measure: TIME, what: "one caller, free lock, unfenced", workload: Uncontended, variant: "multi_thread", ours: Unfenced, other: RAW, limit: 1.05 },
+        Target { measure: TIME, what: "one caller, replies delayed by 0.5 ms, unfenced", workload: Burst, variant: "1 caller, 600 times, over 0.25 ms each way", ours: Unfenced, other: FASTER_RAW, limit: 1.06 },
+        Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "1 caller, 600 times, over 0.25 ms each way", ours: Unfenced, other: RSLOCK, limit: 1.06 },
+        Target { measure: TIME, what: "the same, fenced", workload: Burst, variant: "1 caller, 600 times, over 0.25 ms each way", ours: FENCED, other: FASTER_RAW, limit: 1.18 },
+        Target { measure: TIME, what: "the same, fenced, background release", workload: Burst, variant: "1 caller, 600 times, over 0.25 ms each way", ours: BACKGROUND, other: FASTER_RAW, limit: 1.0 },
         Target { measure: TIME, what: "one caller, retained lock", workload: OwnKeys, variant: "one process", ours: Retained, other: RAW, limit: 0.03 },
         Target { measure: TIME, what: "one caller, eight locks at once", workload: Sets, variant: "", ours: Set, other: &[RawSet], limit: 1.2 },
         Target { measure: TIME, what: "8 callers on separate keys, 4,000 locks each, unfenced", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: FASTER_RAW, limit: 1.11 },
         Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: RSLOCK, limit: 1.11 },
+        Target { measure: TIME, what: "8 callers, replies delayed by 0.5 ms, unfenced", workload: Burst, variant: "8 callers, 600 times, over 0.25 ms each way", ours: Unfenced, other: FASTER_RAW, limit: 1.06 },
+        Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "8 callers, 600 times, over 0.25 ms each way", ours: Unfenced, other: RSLOCK, limit: 1.06 },
+        Target { measure: TIME, what: "the same, fenced", workload: Burst, variant: "8 callers, 600 times, over 0.25 ms each way", ours: FENCED, other: FASTER_RAW, limit: 1.18 },
+        Target { measure: TIME, what: "the same, fenced, background release", workload: Burst, variant: "8 callers, 600 times, over 0.25 ms each way", ours: BACKGROUND, other: FASTER_RAW, limit: 1.0 },
         Target { measure: TIME, what: "64 callers on separate keys, 750 locks each, unfenced", workload: Burst, variant: "64 callers, 750 times", ours: Unfenced, other: FASTER_RAW, limit: 0.83 },
         Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "64 callers, 750 times", ours: Unfenced, other: RSLOCK, limit: 0.83 },
         Target { measure: SERVER_CPU, what: "the same, server CPU per lock", workload: Burst, variant: "64 callers, 750 times", ours: Unfenced, other: FASTER_RAW, limit: 1.0 },
         Target { measure: TIME, what: "the same, fenced", workload: Burst, variant: "64 callers, 750 times", ours: FENCED, other: FASTER_RAW, limit: 1.11 },
+        Target { measure: TIME, what: "64 callers, replies delayed by 0.5 ms, unfenced", workload: Burst, variant: "64 callers, 400 times, over 0.25 ms each way", ours: Unfenced, other: FASTER_RAW, limit: 1.06 },
+        Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "64 callers, 400 times, over 0.25 ms each way", ours: Unfenced, other: RSLOCK, limit: 1.06 },
+        Target { measure: TIME, what: "the same, fenced", workload: Burst, variant: "64 callers, 400 times, over 0.25 ms each way", ours: FENCED, other: FASTER_RAW, limit: 1.18 },
+        Target { measure: TIME, what: "the same, fenced, background release", workload: Burst, variant: "64 callers, 400 times, over 0.25 ms each way", ours: BACKGROUND, other: FASTER_RAW, limit: 1.0 },
         Target { measure: TIME, what: "256 callers on separate keys, 200 locks each, unfenced", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: FASTER_RAW, limit: 0.83 },
         Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: RSLOCK, limit: 0.83 },
         Target { measure: SERVER_CPU, what: "the same, server CPU per lock", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: FASTER_RAW, limit: 1.0 },

@@ -15,7 +15,7 @@ use mongodb::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{Error, implementation::Strategy};
+use crate::{Error, clock, implementation::Strategy};
 
 /// A buyer, and the channel for its response.
 type Request = (u32, oneshot::Sender<Result<bool, String>>);
@@ -39,7 +39,8 @@ impl Seller {
         delay: Duration,
     ) -> Self {
         let (items, orders) = (db.collection("items"), db.collection("orders"));
-        let shop = Shop { items, orders, delay, groups: Arc::default() };
+        let shop =
+            Shop { items, orders, delay, groups: Arc::default(), body_nanos: Arc::default() };
         let (requests, queue) = mpsc::unbounded_channel();
         if strategy == Strategy::LockFreeGrouped {
             tokio::spawn(serve_groups(shop.clone(), item, queue));
@@ -68,6 +69,10 @@ impl Seller {
         })
     }
 
+    pub(super) fn time_in_bodies(&self) -> Duration {
+        Duration::from_nanos(self.shop.body_nanos.load(Ordering::Relaxed))
+    }
+
     /// The number of sections that this seller has run.
     pub(super) fn groups(&self) -> u64 {
         self.shop.groups.load(Ordering::Relaxed)
@@ -80,16 +85,32 @@ struct Shop {
     orders: Collection<Document>,
     delay: Duration,
     groups: Arc<AtomicU64>,
+    body_nanos: Arc<AtomicU64>,
+}
+
+/// Adds the time of a body to the total when it is dropped.
+struct BodyTimer<'a> {
+    total: &'a AtomicU64,
+    started: u64,
+}
+
+impl Drop for BodyTimer<'_> {
+    fn drop(&mut self) {
+        self.total.fetch_add(clock::now() - self.started, Ordering::Relaxed);
+    }
 }
 
 impl Shop {
     /// Counts a section, and spends its additional time.
-    async fn begin_section(&self) {
+    async fn begin_section(&self) -> BodyTimer<'_> {
+        let timer = BodyTimer { total: &self.body_nanos, started: clock::now() };
         self.groups.fetch_add(1, Ordering::Relaxed);
+
         // Even a sleep of zero would wait for the timer's next tick.
         if !self.delay.is_zero() {
             tokio::time::sleep(self.delay).await;
         }
+        timer
     }
 }
 
@@ -116,7 +137,7 @@ fn results(served: &[u32], buyers: &[u32]) -> Vec<bool> {
 }
 
 async fn lock_free(shop: &Shop, item: u32, buyer: u32) -> Result<bool, Error> {
-    shop.begin_section().await;
+    let _timer = shop.begin_section().await;
     let available = doc! { "_id": item, "stock": { "$gte": 1 } };
     let is_sold = shop.items.update_one(available, decrement(&[buyer])).await?.matched_count == 1;
     if is_sold {
@@ -145,7 +166,7 @@ async fn sell(#[lock_shared] shop: Shop, item: u32, buyers: Vec<u32>) -> Result<
 }
 
 async fn read_then_write(shop: &Shop, item: u32, buyers: &[u32]) -> Result<Vec<bool>, Error> {
-    shop.begin_section().await;
+    let _timer = shop.begin_section().await;
     let served = served(shop.items.find_one(doc! { "_id": item }).await?, buyers);
     if !served.is_empty() {
         shop.items.update_one(doc! { "_id": item }, decrement(served)).await?;
@@ -160,7 +181,7 @@ async fn in_transaction(
     item: u32,
     buyers: Vec<u32>,
 ) -> Result<Vec<bool>, Error> {
-    shop.begin_section().await;
+    let _timer = shop.begin_section().await;
     let mut session = shop.items.client().start_session().await?;
     let context = (lock.fenced(&shop.items), &shop, buyers);
     let sale = session.start_transaction().and_run(context, |session, (items, shop, buyers)| {
@@ -192,7 +213,7 @@ async fn serve_groups(shop: Shop, item: u32, mut queue: mpsc::UnboundedReceiver<
 
 /// Takes as many units as are available in one update, and returns their count.
 async fn lock_free_group(shop: &Shop, item: u32, buyers: &[u32]) -> Result<usize, Error> {
-    shop.begin_section().await;
+    let _timer = shop.begin_section().await;
     let rest = doc! { "$max": [0_i64, { "$subtract": ["$stock", buyers.len() as i64] }] };
     let take = vec![doc! { "$set": { "stock": rest } }];
     let served = served(shop.items.find_one_and_update(doc! { "_id": item }, take).await?, buyers);

@@ -86,30 +86,32 @@ struct Breadth {
     /// The sections of each caller.
     sections: u32,
     /// The latency in each direction.
-    latency_ms: u64,
+    latency: Duration,
 }
 
 impl Breadth {
     const fn new(processes: u32, callers: u32, sections: u32) -> Self {
-        Self { processes, callers, sections, latency_ms: 0 }
+        Self { processes, callers, sections, latency: Duration::ZERO }
     }
 
     /// Adds latency to the server.
-    const fn over(self, latency_ms: u64) -> Self {
-        Self { latency_ms, ..self }
+    const fn over(self, latency: Duration) -> Self {
+        Self { latency, ..self }
     }
 
     fn variant(self) -> String {
-        let Self { processes, callers, sections, latency_ms } = self;
+        let Self { processes, callers, sections, latency } = self;
         let times = if sections == 1 { "once".to_owned() } else { format!("{sections} times") };
         let callers = match processes {
             1 if callers == 1 => format!("1 caller, {times}"),
             1 => format!("{callers} callers, {times}"),
             _ => format!("{processes} processes with {callers} callers, {times}"),
         };
-        match latency_ms {
-            0 => callers,
-            _ => format!("{callers}, over {latency_ms} ms each way"),
+        let milliseconds = latency.as_micros() as f64 / 1e3;
+        if latency.is_zero() {
+            callers
+        } else {
+            format!("{callers}, over {milliseconds} ms each way")
         }
     }
 
@@ -144,12 +146,17 @@ const MANY: u32 = 256;
 /// repeatedly and for bursts.
 pub(super) fn burst(options: &Options) -> Plan {
     /// Every caller has a request in flight at once.
-    const FAR: Breadth = Breadth::new(1, 20_000, 1).over(50);
+    const FAR: Breadth = Breadth::new(1, 20_000, 1).over(Duration::from_millis(50));
+    /// Each reply is 0.5 ms later, as within a data centre.
+    const NEAR: Duration = Duration::from_micros(250);
     const QUICK: &[Breadth] = &[Breadth::new(1, MANY, 20), Breadth::new(1, 20_000, 1)];
     const ALL: &[Breadth] = &[
         Breadth::new(1, 1, 8000),
+        Breadth::new(1, 1, 600).over(NEAR),
         Breadth::new(1, 8, 4000),
+        Breadth::new(1, 8, 600).over(NEAR),
         Breadth::new(1, 64, 750),
+        Breadth::new(1, 64, 400).over(NEAR),
         Breadth::new(1, MANY, 200),
         Breadth::new(1, 2048, 25),
         Breadth::new(4, MANY / 4, 200),
@@ -163,7 +170,7 @@ pub(super) fn burst(options: &Options) -> Plan {
         for kind in breadth.kinds(options) {
             let mut case = crowd(kind, breadth.processes, 0, 0, breadth.variant());
             case.tasks = breadth.tasks();
-            case.latency = Duration::from_millis(breadth.latency_ms);
+            case.latency = breadth.latency;
             cases.push(case);
         }
     }
