@@ -53,6 +53,26 @@ mod stats;
 ///
 /// When the last handle and the last guard are dropped, the manager finishes its pending releases
 /// and its thread exits.
+///
+/// # Choosing a method
+///
+/// Prefer the attribute or [`run`](Self::run), which cancel your code if its lock is lost. With a
+/// guard, you have to check for that yourself.
+///
+/// | you want | waits for the lock | returns `None` if it is taken |
+/// |---|---|---|
+/// | to run a closure under a lock | [`run`](Self::run) | |
+/// | a guard, with the default options | [`lock`](Self::lock) | [`try_lock`](Self::try_lock) |
+/// | a guard, with your own options | [`acquire`](Self::acquire) | [`try_acquire`](Self::try_acquire) |
+/// | a guard without a fencing token, which is faster and leaves nothing in Redis | [`acquire_unfenced`](Self::acquire_unfenced) | [`try_acquire_unfenced`](Self::try_acquire_unfenced) |
+/// | several locks, all or none | [`acquire_all`](Self::acquire_all) | |
+/// | a read lock | [`acquire_read`](Self::acquire_read) | [`try_acquire_read`](Self::try_acquire_read) |
+/// | a permit of a semaphore | [`acquire_permit`](Self::acquire_permit) | [`try_acquire_permit`](Self::try_acquire_permit) |
+/// | to compute a value once for many callers | [`single_flight`](Self::single_flight) | |
+/// | to elect a leader | [`lead`](Self::lead) | |
+///
+/// [`adopt`](Self::adopt) takes a lock over from another process, and [`blocking`](Self::blocking)
+/// has the methods for synchronous code.
 #[derive(Clone)]
 pub struct LockManager {
     core: Arc<Core>,

@@ -58,7 +58,7 @@ where
     assert_eq!((placed, item.get_i32("stock").ok()), (STOCK as u64, Some(0)));
 
     for (item, stock, sold_out) in
-        [(2, Bson::Int64(1), Bson::Int64(0)), (3, Bson::Double(1.0), Bson::Double(0.0))]
+        [(2, Bson::Int64(1), Bson::Int64(0)), (3, Bson::Int32(1), Bson::Int32(0))]
     {
         items.insert_one(doc! { "_id": item, "stock": &stock }).await.expect("MongoDB runs");
 

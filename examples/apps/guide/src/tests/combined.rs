@@ -8,8 +8,7 @@ use crate::Error;
 
 #[derive(serde::Deserialize)]
 struct Item {
-    // An `f64` reads an Int32, an Int64 and a Double.
-    stock: f64,
+    stock: i64,
 }
 
 pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
@@ -33,7 +32,7 @@ async fn sell(
 
     lock.transaction(&db, async |session| {
         let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
-        let stock = found.map_or(0.0, |item| item.stock);
+        let stock = found.map_or(0, |item| item.stock);
 
         // One batch holds a whole group, so no cursor stays open.
         let find = orders.find(doc! { "_id": { "$in": &ids } }).batch_size(1001);
@@ -48,7 +47,7 @@ async fn sell(
         let mut sold = 0;
         let mut new = Vec::new();
         for id in ids.iter().map(Bson::from) {
-            let is_in_stock = f64::from(sold + 1) <= stock;
+            let is_in_stock = i64::from(sold) < stock;
             // An order and its retry may be in the same group.
             if is_in_stock && !placed.contains(&id) {
                 sold += 1;

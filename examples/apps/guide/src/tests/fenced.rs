@@ -8,8 +8,7 @@ use crate::Error;
 
 #[derive(serde::Deserialize)]
 struct Item {
-    // An `f64` reads an Int32, an Int64 and a Double.
-    stock: f64,
+    stock: i64,
 }
 
 #[cache_lock(
@@ -28,7 +27,7 @@ pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, 
         if orders.find_one(doc! { "_id": &order }).session(&mut *session).await?.is_some() {
             return Ok(true);
         }
-        if found.is_none_or(|item| item.stock < 1.0) {
+        if found.is_none_or(|item| item.stock < 1) {
             return Ok(false);
         }
 
