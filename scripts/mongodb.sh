@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a private MongoDB in the foreground, in the empty directory DIR, and prints its connection
-# string. The server accepts connections soon afterwards. It is mongod if that is installed, and
-# otherwise the stand-in. If the first option is --configdb, it is the router mongos.
+# string. The server accepts connections soon afterwards. It is mongod, or the router mongos if the
+# first option is --configdb.
 #
 # `mongodb.sh --has-mongod` only reports through its exit code whether mongod is installed.
 set -euo pipefail
@@ -15,7 +15,10 @@ if [ "$1" = --has-mongod ]; then
     has_mongod
     exit
 fi
-has_mongod || exec "$here/mongodb-standin/start.sh"
+if ! has_mongod; then
+    echo "mongod is missing; scripts/set-up.sh installs it, or says how to" >&2
+    exit 1
+fi
 
 port=$("$here/free-port.sh")
 echo "mongodb://127.0.0.1:$port"

@@ -6,6 +6,4 @@ export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionli
 
 has() { command -v "$1" >/dev/null; }
 
-# Without mongod, most tests can use a stand-in. macOS has a `javac` even without a JDK.
-has_javac() { javac -version >/dev/null 2>&1; }
-has_mongodb() { scripts/mongodb.sh --has-mongod || { has_javac && has mvn; }; }
+has_mongodb() { scripts/mongodb.sh --has-mongod; }

@@ -82,13 +82,8 @@ python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/d
     lacks redis-py python3-redis python3-redis ""
 
 # Debian and Fedora have no MongoDB package.
-scripts/mongodb.sh --has-mongod || from_conda mongodb mongodb=8 mongod
-if ! scripts/mongodb.sh --has-mongod; then
-    lacks_unpackaged mongod mongodb/brew/mongodb-community
-    echo "  without mongod, most of its tests use a stand-in, which needs Java and Maven"
-    has_javac || lacks javac default-jdk-headless java-devel openjdk
-    wants mvn maven maven maven
-fi
+has_mongodb || from_conda mongodb mongodb=8 mongod
+has_mongodb || lacks_unpackaged mongod mongodb/brew/mongodb-community
 
 if [ "$mode" = --all ]; then
     if ! cargo fmt --version >/dev/null 2>&1 || ! cargo clippy --version >/dev/null 2>&1; then

@@ -4,7 +4,7 @@
 #
 # With --cluster, Redis is a cluster of three primaries with a replica each. With --quorum, it is
 # three independent servers. They are never restarted, so the URL has `restart_wait=0`. MongoDB is a
-# replica set of one member, so it supports transactions, unless it is the stand-in.
+# replica set of one member, so it supports transactions.
 #
 # The command finds the servers in REDIS_URL and MONGODB_URI. If one of these is already set, that
 # server is used instead, except that --cluster and --quorum always start Redis. The script exits
@@ -148,15 +148,17 @@ mongodb_listens() {
 }
 
 start_mongodb() {
+    if ! "$scripts/mongodb.sh" --has-mongod; then
+        echo "with-services: mongod is missing: run scripts/set-up.sh with micromamba on the PATH, install MongoDB 8 yourself, or set MONGODB_URI" >&2
+        exit 1
+    fi
+
     for _ in 1 2 3; do
         start mongodb "$scripts/mongodb.sh" "$dir/mongodb" --replSet services
-        # The timeout is long because the stand-in is downloaded on its first run.
-        if ready "$started" 300 mongodb_listens; then
+        if ready "$started" 120 mongodb_listens; then
             MONGODB_URI=$(mongodb_uri)
             export MONGODB_URI
-            if "$scripts/mongodb.sh" --has-mongod; then
-                "$scripts/mongodb-initiate.sh" "${MONGODB_URI##*:}" || fail mongodb
-            fi
+            "$scripts/mongodb-initiate.sh" "${MONGODB_URI##*:}" || fail mongodb
             return
         fi
     done

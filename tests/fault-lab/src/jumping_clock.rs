@@ -1,26 +1,13 @@
 //! Moves the clocks of a process with a library that is preloaded before libc. The wall clock runs
 //! 0.8 % fast.
 
-use std::{
-    fs::{self, File},
-    os::unix::fs::FileExt,
-    process::Command,
-    sync::LazyLock,
-};
+use std::{fs::File, os::unix::fs::FileExt};
 
-use test_support::TempDir;
+use test_support::{Preload, TempDir};
 
 use crate::clock;
 
-static LIBRARY: LazyLock<Option<Vec<u8>>> = LazyLock::new(|| {
-    let dir = TempDir::new("clock");
-    let (source, library) = (dir.join("clock.c"), dir.join("clock.so"));
-    fs::write(&source, include_str!("jumping_clock.c")).ok()?;
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-O2", "-o"]).arg(&library).arg(source).arg("-ldl");
-    compiler.output().ok().filter(|ran| ran.status.success())?;
-    fs::read(library).ok()
-});
+static LIBRARY: Preload = Preload::new(include_str!("jumping_clock.c"));
 
 #[derive(Debug)]
 pub(crate) struct JumpingClock {
@@ -36,9 +23,9 @@ pub(crate) struct JumpingClock {
 impl JumpingClock {
     /// `None` if there is no C compiler for Linux.
     pub(crate) fn new() -> Option<Self> {
-        let library = LIBRARY.as_ref()?;
         let dir = TempDir::new("clock");
-        fs::write(dir.join("clock.so"), library).expect("the directory is writable");
+        LIBRARY.write_to(&dir.join("clock.so")).ok()?;
+
         let offsets = File::create(dir.join("offsets")).expect("the directory is writable");
         let clock = Self { dir, offsets, began: clock::now(), wall: 0, suspended: 0 };
         clock.write();
@@ -75,6 +62,8 @@ impl JumpingClock {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use std::process::Command;
+
     use super::*;
     use crate::clock::wall_micros;
 
@@ -99,6 +88,7 @@ mod tests {
             let text = String::from_utf8(ran.expect("there is one").stdout).expect("ASCII");
             text.trim().parse::<i64>().expect("a number")
         };
+
         for (millis, ahead) in [(0, 0), (3_600_000, 3_600_000), (-1_500, -3_601_500), (0, 1_500)] {
             assert_eq!(clock.set(millis), ahead);
             let from = wall_micros() + millis * 1_000;

@@ -171,7 +171,6 @@ fn roles(assignment: &Assignment, managers: &Managers) -> Vec<(LockManager, Role
     roles
 }
 
-/// Connects the managers, and retries while the server is down.
 async fn connect(assignment: &Assignment) -> io::Result<Managers> {
     let store = store::named(&assignment.store).ok_or(io::ErrorKind::InvalidInput)?;
     (store.managers)(assignment).map_err(io::Error::other)

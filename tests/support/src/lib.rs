@@ -11,12 +11,12 @@ mod left_out;
 mod mongo;
 mod namespace;
 mod port;
+mod preload;
 mod process;
 mod prometheus;
 mod proxy;
 mod quorum;
 mod redis;
-mod resp;
 pub mod simulation;
 mod temp_dir;
 mod wait;
@@ -28,13 +28,14 @@ pub use crate::left_out::leave_out;
 pub use crate::mongo::{MongoServer, Trial, fail_each_write};
 pub use crate::namespace::unshare;
 pub use crate::port::free_port;
+pub use crate::preload::Preload;
 pub use crate::process::{Process, freeze, signal};
 pub use crate::prometheus::Prometheus;
 pub use crate::proxy::{Direction, Fault, Flow, Proxy, Verdict};
 pub use crate::quorum::quorum_url;
 pub use crate::redis::{
-    Cluster, Data, Migration, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis,
+    Cluster, Data, Migration, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis, Reply,
+    Session,
 };
-pub use crate::resp::{Reply, Session};
 pub use crate::temp_dir::TempDir;
 pub use crate::wait::{LONG_LEASE, eventually, wait_until};

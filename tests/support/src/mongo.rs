@@ -15,13 +15,12 @@ use crate::process::Process;
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;
 
-/// The script that runs `mongod`, or the stand-in if there is none, and prints the connection
-/// string.
+/// The script that runs `mongod` and prints the connection string.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongodb.sh");
 const INITIATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongodb-initiate.sh");
 
 /// The MongoDB server that the tests of one process share, each with its own database. It is the
-/// first available of: the server in `MONGODB_URI`, a private `mongod`, and the stand-in.
+/// server in `MONGODB_URI`, or else a private `mongod`.
 #[derive(Debug)]
 pub struct MongoServer {
     uri: String,
@@ -62,7 +61,7 @@ impl MongoServer {
     }
 
     /// Starts a replica set of one member, and waits until it accepts writes. Returns `None`
-    /// without `mongod`, since the stand-in has no transactions.
+    /// without `mongod`.
     ///
     /// # Panics
     /// When the machine cannot run a server.
@@ -71,7 +70,7 @@ impl MongoServer {
         Self::has_mongod().then(|| Self::with(&["--replSet", "test"]).initiated())
     }
 
-    /// Whether the machine has a real `mongod`.
+    /// Whether the machine has `mongod`.
     #[must_use]
     pub fn has_mongod() -> bool {
         succeeds(SCRIPT, "--has-mongod")

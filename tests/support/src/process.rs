@@ -1,4 +1,5 @@
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -27,17 +28,21 @@ impl Process {
     /// # Panics
     /// When the command cannot be run.
     #[must_use]
-    pub fn spawn(mut command: Command, dir: &Path) -> Self {
+    pub fn spawn(command: Command, dir: &Path) -> Self {
+        let program = command.get_program().to_owned();
+        Self::try_spawn(command, dir)
+            .unwrap_or_else(|error| panic!("cannot run {}: {error}", program.display()))
+    }
+
+    pub(crate) fn try_spawn(mut command: Command, dir: &Path) -> io::Result<Self> {
         let log = |name: &str| File::create(dir.join(name)).expect("the directory is writable");
         let server = command
             .stdin(Stdio::null())
             .stdout(log("out.log"))
             .stderr(log("err.log"))
             .process_group(0)
-            .spawn()
-            .unwrap_or_else(|error| {
-                panic!("cannot run {}: {error}", command.get_program().display())
-            });
+            .spawn()?;
+
         let watcher = Command::new("sh")
             .args(["-c", WATCH, "watcher"])
             .arg(server.id().to_string())
@@ -48,7 +53,8 @@ impl Process {
             .process_group(0)
             .spawn()
             .expect("there is a shell");
-        Self { server, watcher }
+
+        Ok(Self { server, watcher })
     }
 
     /// The process ID.

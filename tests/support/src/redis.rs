@@ -2,6 +2,7 @@ mod builder;
 mod cluster;
 mod patterns;
 mod replicated;
+mod session;
 mod tls;
 
 use std::env;
@@ -15,8 +16,8 @@ pub use self::builder::RedisBuilder;
 pub use self::cluster::{Cluster, Migration};
 pub use self::patterns::PatternSubscriber;
 pub use self::replicated::ReplicatedRedis;
+pub use self::session::{Reply, Session};
 use crate::process::{Process, freeze};
-use crate::resp::{Connection, Reply, Session};
 use crate::simulation::Bridge;
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;
@@ -293,7 +294,7 @@ impl RedisServer {
     ///
     /// The outer error means that there was no reply. The inner one is the server's error text.
     pub fn try_command(&self, command: &[&str]) -> std::io::Result<Result<Reply, String>> {
-        let request = || Connection::open(self.port, self.password.as_deref())?.command(command);
+        let request = || self.session().command(command);
         match &self.bridge {
             Some(bridge) => bridge.in_step(request),
             None => request(),
@@ -353,7 +354,7 @@ impl RedisServer {
 
     fn launch(&self) {
         let program = env::var_os(PROGRAM).unwrap_or_else(|| "redis-server".into());
-        let mut command = Command::new(program);
+        let mut command = Command::new(&program);
         let variables = self.variables.iter().map(|(name, value)| (name, value));
         command.arg(self.dir.join(builder::CONFIG)).envs(variables);
         if self.is_sentinel {
@@ -363,7 +364,13 @@ impl RedisServer {
             bridge.prepare(&mut command);
         }
 
-        *self.process() = Some(Process::spawn(command, self.dir.path()));
+        let process = Process::try_spawn(command, self.dir.path()).unwrap_or_else(|error| {
+            panic!(
+                "cannot run {}: {error}; install Redis with scripts/set-up.sh, or set {PROGRAM} to the server's path",
+                program.display()
+            )
+        });
+        *self.process() = Some(process);
     }
 
     fn relaunch(&self, data: Data) {

@@ -134,30 +134,7 @@ async fn connect(url: &str) -> mongodb::error::Result<Mongo> {
     // The drop of the last clone spawns a task, which panics in the driver if the runtime is just
     // ending.
     std::mem::forget(client.clone());
-    Ok(Mongo { options, client, version: version(&build_info) })
-}
 
-/// Extracts the server's version and kind from a `buildInfo` response.
-fn version(build_info: &Document) -> String {
-    let version = build_info.get_str("version").unwrap_or("(unknown version)");
-    // Every mongod names the commit that it was built from.
-    if build_info.contains_key("gitVersion") {
-        version.to_owned()
-    } else {
-        format!("{version} (a stand-in, not MongoDB's own server)")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{doc, version};
-
-    #[test]
-    fn a_stand_in_is_not_taken_for_mongodb() {
-        let stand_in = doc! { "version": "5.0.0", "versionArray": [5, 0, 0, 0], "ok": 1.0 };
-        assert_eq!(version(&stand_in), "5.0.0 (a stand-in, not MongoDB's own server)");
-        let mut mongod = stand_in;
-        mongod.insert("gitVersion", "1184f004a99660de6f5e745573419bda8a28c0e9");
-        assert_eq!(version(&mongod), "5.0.0");
-    }
+    let version = build_info.get_str("version").unwrap_or("(unknown version)").to_owned();
+    Ok(Mongo { options, client, version })
 }

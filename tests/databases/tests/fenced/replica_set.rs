@@ -20,7 +20,7 @@ pub(crate) struct ReplicaSet {
 }
 
 impl ReplicaSet {
-    /// Returns `None` if only the stand-in is available, since it has no transactions.
+    /// Returns `None` without `mongod`.
     pub(crate) async fn start() -> Option<Self> {
         let Some(server) = MongoServer::replica_set() else {
             leave_out("transactions need mongod");

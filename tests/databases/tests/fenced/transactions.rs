@@ -19,7 +19,7 @@ struct Hotel {
 }
 
 impl Hotel {
-    /// Returns `None` if only the stand-in is available, since it has no transactions.
+    /// Returns `None` without `mongod`.
     async fn open() -> Option<Self> {
         let server = ReplicaSet::start().await?;
         // With the default of 5 ms, a transaction may fail on a busy machine.

@@ -5,8 +5,8 @@ mod simulated;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 
+use super::Reply;
 use super::{RedisBuilder, RedisServer};
-use crate::resp::Reply;
 use crate::simulation;
 use crate::wait::wait_until;
 

@@ -1,7 +1,11 @@
+//! Commands by which a test inspects or changes a server.
+
 use std::fmt;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
+
+use redis::{Cmd, Parser, Value};
 
 /// A Redis server's reply to a command, other than an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,6 +20,23 @@ pub enum Reply {
     Array(Vec<Reply>),
 }
 
+impl From<Value> for Reply {
+    fn from(value: Value) -> Self {
+        match value {
+            Value::Nil => Self::Nil,
+            Value::Int(number) => Self::Integer(number),
+            Value::Okay => Self::Text("OK".to_owned()),
+            Value::SimpleString(text) => Self::Text(text),
+            Value::BulkString(bytes) => Self::Text(String::from_utf8_lossy(&bytes).into_owned()),
+            Value::Array(values) => Self::Array(values.into_iter().map(Self::from).collect()),
+            Value::ServerError(error) => {
+                Self::Text(format!("{} {}", error.code(), error.details().unwrap_or_default()))
+            }
+            other => unreachable!("RESP2 has no {other:?}"),
+        }
+    }
+}
+
 /// Formats the reply as redis-cli prints it into a pipe, with one line per element, except that nil
 /// is `(nil)`.
 impl fmt::Display for Reply {
@@ -25,13 +46,7 @@ impl fmt::Display for Reply {
             Self::Integer(number) => number.fmt(f),
             Self::Text(text) => f.write_str(text),
             Self::Array(replies) => {
-                for (index, reply) in replies.iter().enumerate() {
-                    if index > 0 {
-                        f.write_str("\n")?;
-                    }
-                    reply.fmt(f)?;
-                }
-                Ok(())
+                f.write_str(&Vec::from_iter(replies.iter().map(Self::to_string)).join("\n"))
             }
         }
     }
@@ -67,20 +82,20 @@ impl Session {
     }
 }
 
-/// A minimal RESP2 client, so that tests inspect the server without using the code under test.
+/// Unlike a connection of redis-rs, it shuts its socket down when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Connection(BufReader<TcpStream>);
+struct Connection(TcpStream);
 
 impl Connection {
     /// The timeout of every read and write, since a test may have stopped the server.
     const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
-    pub(crate) fn open(port: u16, password: Option<&str>) -> io::Result<Self> {
+    fn open(port: u16, password: Option<&str>) -> io::Result<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Self::IO_TIMEOUT))?;
         stream.set_write_timeout(Some(Self::IO_TIMEOUT))?;
-        let mut connection = Self(BufReader::new(stream));
+        let mut connection = Self(stream);
         if let Some(password) = password {
             connection.command(&["AUTH", password])?.map_err(io::Error::other)?;
         }
@@ -88,43 +103,13 @@ impl Connection {
     }
 
     /// Runs a command, and returns the reply or the server's error text.
-    pub(crate) fn command(&mut self, parts: &[&str]) -> io::Result<Result<Reply, String>> {
-        let mut request = format!("*{}\r\n", parts.len());
-        for part in parts {
-            request.push_str(&format!("${}\r\n{part}\r\n", part.len()));
-        }
-        self.0.get_mut().write_all(request.as_bytes())?;
-        self.read_reply()
-    }
+    fn command(&mut self, parts: &[&str]) -> io::Result<Result<Reply, String>> {
+        self.0.write_all(&Cmd::new().arg(parts).get_packed_command())?;
 
-    fn read_reply(&mut self) -> io::Result<Result<Reply, String>> {
-        let mut line = String::new();
-        self.0.read_line(&mut line)?;
-        let line = line.strip_suffix("\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-        let invalid = || io::Error::new(io::ErrorKind::InvalidData, format!("not RESP2: {line:?}"));
-        let (kind, rest) = line.split_at_checked(1).ok_or_else(invalid)?;
-        let number = || rest.parse::<i64>().map_err(|_| invalid());
-        Ok(Ok(match kind {
-            "+" => Reply::Text(rest.to_owned()),
-            "-" => return Ok(Err(rest.to_owned())),
-            ":" => Reply::Integer(number()?),
-            "$" | "*" if number()? < 0 => Reply::Nil,
-            "$" => {
-                let mut text = vec![0; number()? as usize + 2];
-                self.0.read_exact(&mut text)?;
-                text.truncate(text.len() - 2);
-                Reply::Text(String::from_utf8_lossy(&text).into_owned())
-            }
-            "*" => {
-                let mut replies = Vec::new();
-                for _ in 0..number()? {
-                    // An error inside an array, as in the reply to EXEC, is treated as text.
-                    replies.push(self.read_reply()?.unwrap_or_else(Reply::Text));
-                }
-                Reply::Array(replies)
-            }
-            _ => return Err(invalid()),
-        }))
+        Ok(match Parser::new().parse_value(&self.0).map_err(io::Error::other)? {
+            error @ Value::ServerError(_) => Err(Reply::from(error).to_string()),
+            value => Ok(value.into()),
+        })
     }
 }
 
@@ -132,7 +117,7 @@ impl Drop for Connection {
     fn drop(&mut self) {
         // A child that another thread is starting shares the socket, and would keep it open. A test
         // that counts the server's clients would then count this one too.
-        let _ = self.0.get_ref().shutdown(Shutdown::Both);
+        let _ = self.0.shutdown(Shutdown::Both);
     }
 }
 
@@ -149,7 +134,7 @@ mod tests {
 
         let mut connection = Connection::open(server.port(), None).unwrap();
         connection.command(&["CLIENT", "SETNAME", "shared"]).unwrap().unwrap();
-        let _inherited = connection.0.get_ref().try_clone().unwrap();
+        let _inherited = connection.0.try_clone().unwrap();
         assert!(is_listed());
 
         drop(connection);

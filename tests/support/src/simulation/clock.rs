@@ -4,30 +4,18 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::preload::Preload;
 use crate::temp_dir::TempDir;
 
 /// The time of the first server's start, in microseconds since the Unix epoch.
 const EPOCH: u64 = 1_800_000_000_000_000;
 
-static LIBRARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let dir = TempDir::new("clock");
-    fs::write(dir.join("clock.c"), include_str!("clock.c")).expect("the directory is writable");
-
-    let output = Command::new("cc")
-        .args(["-shared", "-fPIC", "-O2", "-o", "clock.so", "clock.c", "-ldl"])
-        .current_dir(dir.path())
-        .output()
-        .expect("a simulation needs the C compiler `cc`");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-
-    fs::read(dir.join("clock.so")).expect("the compiler has written it")
-});
+static LIBRARY: Preload = Preload::new(include_str!("clock.c"));
 
 #[derive(Debug)]
 pub(super) struct ServerClock {
@@ -46,7 +34,7 @@ pub(super) struct ServerClock {
 impl ServerClock {
     pub(super) fn new(seed: u64) -> Self {
         let dir = TempDir::new("clock");
-        fs::write(dir.join("clock.so"), &*LIBRARY).expect("the directory is writable");
+        LIBRARY.write_to(&dir.join("clock.so")).expect("a simulation needs its clock");
         let file = File::create(dir.join("clock")).expect("the directory is writable");
 
         Self {

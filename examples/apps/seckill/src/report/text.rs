@@ -1,5 +1,9 @@
 //! The report as text: tables, notes and histograms.
 
+use std::io::Write as _;
+
+use tabwriter::{Alignment, TabWriter};
+
 use super::{ModeReport, Report, Stall};
 use crate::cli::Mode;
 use crate::latency::human;
@@ -192,25 +196,13 @@ fn process_row(mode: Mode, number: u32, process: &Process, all_bought: u64) -> [
 /// Formats a table with columns as wide as their widest cell. Names are aligned left, and numbers
 /// right.
 fn aligned<const N: usize>(rows: &[[String; N]]) -> String {
-    let width = |column: usize| {
-        rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default()
-    };
-    let widths: [usize; N] = std::array::from_fn(width);
-
-    let mut text = String::new();
+    let mut writer = TabWriter::new(Vec::new()).alignment(Alignment::Right);
     for row in rows {
-        let cells: Vec<_> = row
-            .iter()
-            .zip(widths)
-            .enumerate()
-            .map(|(column, (cell, width))| match column {
-                0 => format!("{cell:<width$}"),
-                _ => format!("{cell:>width$}"),
-            })
-            .collect();
-        text += &format!("{}\n", cells.join("  "));
+        // A write to memory cannot fail.
+        let _ = writeln!(writer, "{:<8}\t{}\t", row[0], row[1..].join("\t"));
     }
-    text
+
+    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).replace("  \n", "\n")
 }
 
 fn or_dash(cell: Option<String>) -> String {
