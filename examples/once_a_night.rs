@@ -15,10 +15,12 @@ use cache_lock::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 
+/// The lease survives a stall of Redis of 45 s.
+const LOCK: LockOptions = LockOptions::new().timeout(HOUR).expire(Duration::from_secs(70));
+
 /// The recorded result outlasts the night's last timer. If the importing process fails or dies, a
 /// waiting process takes over.
-const ONCE: SingleFlight<Recorded> =
-    SingleFlight::new().lock(LockOptions::new().timeout(HOUR)).record(HOUR.saturating_mul(20));
+const ONCE: SingleFlight<Recorded> = SingleFlight::new().lock(LOCK).record(HOUR.saturating_mul(20));
 
 /// Returns the number of rows that this process or another one has imported for `night`.
 pub(crate) async fn once<E>(

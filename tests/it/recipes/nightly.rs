@@ -12,16 +12,19 @@ use std::{
 
 use anyhow::ensure;
 use cache_lock::{LockError, LockManager, cache_lock};
-use test_support::{LONG_LEASE, RedisServer};
+use test_support::RedisServer;
 use tokio::{sync::oneshot, time::sleep};
 
 use self::recipe::once;
 use super::sweep::{Fleet, fail_each_request};
-use crate::common::{simulated::ms, store::guarded};
+use crate::common::{
+    simulated::{ms, simulate},
+    store::guarded,
+};
 
-/// Two processes of a fleet.
+/// Two processes of a fleet. The recipe's lease outlasts [`guarded`].
 async fn fleet(server: &RedisServer) -> [LockManager; 2] {
-    let builder = LockManager::builder().expire(LONG_LEASE);
+    let builder = LockManager::builder();
     let connect =
         async || builder.clone().connect(&server.url()).await.expect("the server is there");
     [connect().await, connect().await]
@@ -55,7 +58,7 @@ async fn run_that_fails_is_another_process_turn() {
     let failed = once(&first, "2026-12-01", async |_| Err("no connection")).await;
     assert!(failed.is_err());
     let runs = AtomicU64::new(0);
-    let rows = once(&second, "2026-12-01", async |_| import(&runs).await).await;
+    let rows = guarded(once(&second, "2026-12-01", async |_| import(&runs).await)).await;
     assert_eq!(rows.expect("the server responds"), 1);
 }
 
@@ -119,6 +122,33 @@ fn job_runs_once_whichever_request_fails() {
             let runs = runs.load(SeqCst);
             ensure!(runs == 1 && rows == (1, 1), "{runs} runs");
             Ok(())
+        });
+    }
+}
+
+/// The stall begins just before a renewal, and the job ends during it or after it.
+#[test]
+fn job_runs_once_through_a_stall_of_45_seconds() {
+    for length in [ms(25_000), ms(90_000)] {
+        simulate(async {
+            let server = RedisServer::start();
+            let [first, second] = fleet(&server).await;
+            let runs = AtomicU64::new(0);
+
+            let job = async |_| {
+                let rows = import(&runs).await;
+                sleep(length).await;
+                rows
+            };
+            let stall = async {
+                sleep(ms(23_000)).await;
+                server.stop();
+                sleep(ms(45_000)).await;
+                server.cont();
+            };
+            let (one, other, ()) = tokio::join!(biased; once(&first, "night", &job), once(&second, "night", &job), stall);
+
+            assert_eq!((one.ok(), other.ok(), runs.load(SeqCst)), (Some(1), Some(1), 1));
         });
     }
 }
