@@ -134,8 +134,8 @@ impl Bookings {
 
     /// Cancels a user's booking.
     ///
-    /// It needs no lock: the booking is in a single document, so a conditional write is enough.
-    /// The condition names the booking's fencing token, since the write may arrive late.
+    /// The write needs no lock: the booking is in a single document, so a condition is enough. That
+    /// condition names the booking's fencing token, since the write may arrive late.
     ///
     /// # Errors
     /// [`ApiError::Forbidden`] if another user has it, [`ApiError::NotFound`] if it is free or
@@ -145,9 +145,8 @@ impl Bookings {
     /// # Cancel safety
     /// A dropped call may have cancelled the booking.
     pub async fn cancel(&self, id: SlotId, user: UserId) -> Result<Slot, ApiError> {
-        let found = self.repository.slot(id).await?;
-        let mut slot = found.ok_or(ApiError::NotFound("There is no such slot."))?;
-        let booking = slot.booking.take().ok_or(ApiError::NotFound("Nobody has this slot."))?;
+        let mut slot = self.slot_to_cancel(id).await?;
+        let mut booking = slot.booking.take().ok_or(ApiError::NotFound("Nobody has this slot."))?;
         if booking.user != user {
             return Err(ApiError::Forbidden("Somebody else has this slot."));
         }
@@ -155,15 +154,37 @@ impl Bookings {
             return Err(ApiError::Conflict(Conflict::Past));
         }
 
-        // If the booking is gone by now, a concurrent request of the same user has cancelled it.
-        self.repository
-            .cancel_booking(id, &booking)
-            .await
-            .map_err(|error| outcome_open(Write::Cancellation, &error))?;
+        // After a miss, another request of this user has cancelled or confirmed the booking. A
+        // confirmed one still has to be cancelled, but a newer one must stay.
+        let failed = |error| outcome_open(Write::Cancellation, &error);
+        while !self.repository.cancel_booking(id, &booking).await.map_err(failed)? {
+            let found = self.repository.slot(id).await?;
+            match found.and_then(|found| found.booking) {
+                Some(found) if found.is_confirmation_of(&booking) => booking = found,
+                _ => break,
+            }
+        }
 
         metrics::booking(Outcome::Cancelled);
         self.days.changed(slot.day);
         Ok(slot)
+    }
+
+    /// A read can miss a booking whose write is still on its way. So a slot counts as free only
+    /// after its fence is raised, which rejects that write.
+    async fn slot_to_cancel(&self, id: SlotId) -> Result<Slot, ApiError> {
+        let mut found = self.repository.slot(id).await?;
+        if found.as_ref().is_some_and(|slot| slot.booking.is_none()) {
+            found = claim_slot(self, id).await.map_err(|error| {
+                match error.response(Write::Cancellation) {
+                    // No booking has changed, and this route has no 423.
+                    ApiError::Locked | ApiError::OutcomeOpen(_) => ApiError::Unavailable,
+                    other => other,
+                }
+            })?;
+        }
+
+        found.ok_or(ApiError::NotFound("There is no such slot."))
     }
 
     /// Deletes a slot that is not booked. Only a booking's owner can cancel it.
@@ -192,10 +213,17 @@ impl Bookings {
         // The first write raises the slot's fence. From then on no older holder can write, so it is
         // safe to decide on the slot that it returns.
         let claimed = self.repository.claim_slot(lock, id).await?;
-        let slot = claimed.ok_or(BookingError::NotFound)?;
-        if slot.is_booked_by(user) {
-            return Ok(Booked::Already(slot));
+        let mut slot = claimed.ok_or(BookingError::NotFound)?;
+
+        // A cancellation of this user may still be on its way, and the fence does not stop it.
+        if let Some(booking) = slot.booking.take_if(|booking| booking.user == user) {
+            let confirmed = self.repository.confirm_booking(lock, id, &booking).await;
+            if confirmed.map_err(BookingError::Write)? {
+                slot.booking = Some(Booking { token: lock.token().as_i64(), ..booking });
+                return Ok(Booked::Already(slot));
+            }
         }
+
         if slot.booking.is_some() {
             return Err(BookingError::Conflict(Conflict::AlreadyBooked));
         }
@@ -276,6 +304,19 @@ async fn book_slot(
 ) -> Result<Booked, BookingError> {
     deprecated::record_lock_wait(lock.waited());
     bookings.book_under_fence(lock, slot, user).await
+}
+
+/// Reads a slot after raising its fence, which rejects each pending booking.
+#[cache_lock(
+    prefix = "booking:slot",
+    key = "{slot}",
+    timeout = LOCK_TIMEOUT,
+    expire = LEASE,
+    bind = lock,
+    with = bookings.locks
+)]
+async fn claim_slot(bookings: &Bookings, slot: SlotId) -> Result<Option<Slot>, BookingError> {
+    Ok(bookings.repository.claim_slot(lock, slot).await?)
 }
 
 /// Uses the same lock as a booking. Otherwise a slot could be deleted between the reads and the

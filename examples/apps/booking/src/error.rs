@@ -136,9 +136,9 @@ impl Write {
             Self::Account { .. } => "Try to log in. If that fails, register again.",
             Self::Booking => "Book it again: it is booked once at most.",
             Self::Cancellation => "Cancel it again to be sure.",
-            Self::Slot { .. } | Self::Deletion | Self::Any => {
-                "Check whether it worked before you try again."
-            }
+            Self::Slot { keyed: true } => "Send this form again: it creates nothing twice.",
+            Self::Deletion => "Delete it again to be sure.",
+            Self::Slot { keyed: false } | Self::Any => "It may also take effect later.",
         }
     }
 }

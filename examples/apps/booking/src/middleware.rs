@@ -80,7 +80,9 @@ fn late(request: &Parts) -> ApiError {
     let route = request.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
     let write = match (&request.method, route) {
         (&Method::POST, "/register" | "/page/register") => Write::Account { keyed },
-        (&Method::POST, "/slots") => Write::Slot { keyed },
+        (&Method::POST, "/slots" | "/series" | "/page/slots/new") => Write::Slot { keyed },
+        (&Method::DELETE, "/slots/{id}") => Write::Deletion,
+        (&Method::POST, "/page/slots/{id}/delete") => Write::Deletion,
         (&Method::POST, "/slots/{id}/book" | "/page/slots/{id}/book") => Write::Booking,
         (&Method::DELETE, "/slots/{id}/booking") => Write::Cancellation,
         (&Method::POST, "/page/slots/{id}/cancel") => Write::Cancellation,

@@ -116,6 +116,14 @@ pub trait Repository: Send + Sync + fmt::Debug {
     /// Books the slot for `booking.user`, if it is free. Returns whether it is. A fenced write.
     async fn book_slot(&self, lock: &LockGuard, id: SlotId, booking: &Booking) -> Result<bool>;
 
+    /// Gives this booking the token of `lock`, so that an earlier cancellation no longer matches it.
+    /// Returns `false` if the slot no longer has the booking. A fenced write.
+    ///
+    /// The default is only safe for a repository whose writes cannot arrive late.
+    async fn confirm_booking(&self, _: &LockGuard, _: SlotId, _: &Booking) -> Result<bool> {
+        Ok(true)
+    }
+
     /// Deletes the slot, if it is free. Returns whether it was. A fenced write.
     async fn delete_slot(&self, lock: &LockGuard, id: SlotId) -> Result<bool>;
 

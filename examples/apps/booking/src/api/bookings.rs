@@ -73,7 +73,7 @@ pub(super) async fn owner(
         (status = 403, description = "Somebody else has it.", body = Problem, content_type = "application/problem+json"),
         (status = 404, description = "There is no such slot, or it is not booked.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "It has begun.", body = Problem, content_type = "application/problem+json"),
-        (status = 503, description = "The database is not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The database or the slot's lock is not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn cancel(

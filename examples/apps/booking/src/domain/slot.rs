@@ -119,8 +119,15 @@ pub struct Booking {
     pub user: UserId,
     /// When the slot was booked.
     pub at: OffsetDateTime,
-    /// The fencing token of the lock under which it was booked.
+    /// The fencing token of the lock under which it was booked, or last confirmed.
     pub token: i64,
+}
+
+impl Booking {
+    /// Whether this is the same booking as `earlier`, with a newer token.
+    pub(crate) fn is_confirmation_of(&self, earlier: &Self) -> bool {
+        self.user == earlier.user && self.at == earlier.at && self.token > earlier.token
+    }
 }
 
 /// Something that one user can book.

@@ -97,7 +97,7 @@ pub(super) async fn refusal(
     let alert = alert(
         title,
         &html! {
-            p { (text) " " (link(slot, &format!("Show {label} in the list"))) }
+            p { (text) " " (link(slot, &format!("Show {label} UTC in the list"))) }
             @if error.retry_after().is_some() {
                 (slot_item::button(slot, action, "Try again", &label))
             }

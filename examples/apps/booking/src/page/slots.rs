@@ -42,6 +42,10 @@ pub(super) async fn cancel(
     let Some(id) = SlotId::parse(&id) else { return problem::page(&posted.visitor, &NO_SUCH_SLOT) };
     match state.bookings.cancel(id, identity.user).await {
         Ok(slot) => done(&state, &slot, Flash::Cancelled(id)).await,
+        // The slot may look free while a booking is still on its way.
+        Err(error @ ApiError::Unavailable) => {
+            refused(&state, &posted.visitor, id, "cancel", &error).await
+        }
         Err(error) => match slot(&state, &id.to_string()).await {
             // The form was sent twice.
             Ok(slot) if slot.booking.is_none() => done(&state, &slot, Flash::Cancelled(id)).await,

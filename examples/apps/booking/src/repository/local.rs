@@ -166,6 +166,24 @@ impl Repository for LocalRepository {
         Ok(free.map(|slot| slot.booking = Some(booking.clone())).is_some())
     }
 
+    async fn confirm_booking(
+        &self,
+        lock: &LockGuard,
+        id: SlotId,
+        booking: &Booking,
+    ) -> Result<bool> {
+        let mut all = self.collections();
+        let stored = all.fenced(lock, id)?.and_then(|slot| slot.booking.as_mut());
+
+        match stored {
+            Some(stored) if stored.user == booking.user && stored.token == booking.token => {
+                stored.token = lock.token().as_i64();
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+
     async fn delete_slot(&self, lock: &LockGuard, id: SlotId) -> Result<bool> {
         let mut all = self.collections();
         let free = all.fenced(lock, id)?.filter(|slot| slot.booking.is_none());

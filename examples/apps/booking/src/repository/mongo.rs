@@ -255,6 +255,16 @@ impl Repository for MongoRepository {
         within(lock.fenced(&self.slots).update_one(free, book)).await
     }
 
+    async fn confirm_booking(
+        &self,
+        lock: &LockGuard,
+        id: SlotId,
+        booking: &Booking,
+    ) -> Result<bool> {
+        let confirm = doc! { "$set": { "booking.token": lock.token().as_i64() } };
+        within(lock.fenced(&self.slots).update_one(with_booking(id, booking), confirm)).await
+    }
+
     async fn delete_slot(&self, lock: &LockGuard, id: SlotId) -> Result<bool> {
         let free = doc! { "_id": id.to_string(), "booking": Bson::Null };
         within(lock.fenced(&self.slots).delete_one(free)).await
@@ -267,15 +277,20 @@ impl Repository for MongoRepository {
     }
 
     async fn cancel_booking(&self, id: SlotId, booking: &Booking) -> Result<bool> {
-        // The token keeps a late write from cancelling a newer booking of the same user.
-        let booked = doc! {
-            "_id": id.to_string(),
-            "booking.user": booking.user.to_string(),
-            "booking.token": booking.token,
-        };
         let cancel = doc! { "$set": { "booking": Bson::Null } };
+        let cancelled = within(self.slots.update_one(with_booking(id, booking), cancel)).await?;
 
-        Ok(within(self.slots.update_one(booked, cancel)).await?.matched_count == 1)
+        Ok(cancelled.matched_count == 1)
+    }
+}
+
+/// Matches a slot while it has exactly this booking. The token keeps a late write from changing a
+/// newer booking of the same user.
+fn with_booking(id: SlotId, booking: &Booking) -> Document {
+    doc! {
+        "_id": id.to_string(),
+        "booking.user": booking.user.to_string(),
+        "booking.token": booking.token,
     }
 }
 

@@ -86,8 +86,20 @@ async fn an_older_holder_writes_nothing() {
         assert_eq!(book(bob, &older).await, None, "the fence is raised without a booking");
         assert_eq!(book(ann, &newer).await, Some(true));
         assert_eq!(book(bob, &newer).await, Some(false), "it is booked");
+        let cancel = async |user, lock| {
+            repository.cancel_booking(yoga.id, &booking(user, lock)).await.expect("it writes")
+        };
         assert!(!repository.release_slot(yoga.id, bob).await.expect("it writes"));
-        assert!(repository.release_slot(yoga.id, ann).await.expect("it writes"));
+        assert!(!cancel(bob, &newer).await, "it is Ann's");
+        assert!(!cancel(ann, &older).await, "it names an earlier booking");
+
+        let confirm = async |lock| {
+            unless_refused(repository.confirm_booking(lock, yoga.id, &booking(ann, &newer)).await)
+        };
+        assert_eq!(confirm(&older).await, None);
+        assert_eq!(confirm(&newest).await, Some(true));
+        assert!(!cancel(ann, &newer).await, "the booking has a new token");
+        assert!(cancel(ann, &newest).await);
         assert_eq!(book(bob, &older).await, None, "a cancellation does not lower the fence");
         assert_eq!(book(bob, &newest).await, Some(true), "a newer holder may book without a claim");
         let found = repository.slot(yoga.id).await.expect("it reads").expect("it is there");
