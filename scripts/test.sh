@@ -93,7 +93,7 @@ build() {
 
 quickstart() {
     local expected=$'Ann has room 42\nBob is refused: Ann was first'
-    diff <(echo "$expected") <(embedded examples/quickstart)
+    embedded examples/quickstart | diff <(echo "$expected") -
 }
 
 product() {

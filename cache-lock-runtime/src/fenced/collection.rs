@@ -90,9 +90,10 @@ impl LockGuard {
 /// [send more](FencedSession#transactions).
 ///
 /// # Cancel safety
-/// If a write is cancelled or fails with [`FenceError::MongoDb`], it may have been applied. Retry
-/// it only if it is idempotent: `$set` is, and `$inc` is not. The driver's own retries apply a
-/// write only once.
+/// If a write is cancelled or fails with [`FenceError::MongoDb`], it may have been applied, or may
+/// be applied later. So end the section, as the [rules](#rules) say. The next holder may repeat the
+/// write if it is idempotent: `$set` is, and `$inc` is not. The driver's own retries apply a write
+/// only once.
 pub struct FencedCollection<'a, T: Send + Sync> {
     lock: &'a LockGuard,
     collection: &'a Collection<T>,

@@ -39,7 +39,8 @@ pub enum FenceError {
         problem: Box<str>,
     },
 
-    /// MongoDB returned an error or did not respond. The write may have been applied.
+    /// MongoDB returned an error or did not respond. The write may have been applied, or may be
+    /// applied later.
     #[cfg(feature = "mongodb")]
     #[error(transparent)]
     MongoDb(mongodb::error::Error),

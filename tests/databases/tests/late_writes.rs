@@ -30,7 +30,8 @@ async fn check(trial: Trial) {
     let locks = LockManager::in_memory();
     let buy = |buyer| locks.scope(example::buy(db.clone(), item, buyer));
 
-    let first = trial.disturb(buy(1)).await;
+    let end_lease = async { locks.force_release(format!("stock:{item}")).await };
+    let first = trial.disturb_transaction(buy(1), end_lease).await;
     let rival_has_it = buy(2).await.expect("the server replies");
     let buyer_has_it = buy(1).await.expect("the server replies");
     trial.deliver().await;

@@ -3,24 +3,29 @@
 //! A test describes one trial: a setup, the operation under test, and the calls that follow it. A
 //! first run without a fault counts the operation's writes. Each further run resets the connection
 //! of one write, and of the driver's retry. That write is then dropped, applied at once, or applied
-//! after some of the later requests.
+//! after some of the later requests. A commit is also tried with each of its retries reset.
 //!
 //! By default a late write is tried at a sample of the positions. `EACH_LATE_WRITE=1` tries all.
 
 use std::{
+    collections::BTreeSet,
     env,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
     },
+    time::Duration,
 };
 
-use tokio::{sync::Semaphore, task::JoinSet};
+use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
 use super::{
     MongoServer,
-    write_proxy::{Arrival, Fault, Seen, WriteProxy},
+    write_proxy::{Arrival, Fault, Resets, Seen, WriteProxy},
 };
+
+const COMMIT: &str = "commitTransaction";
 
 /// The examples create their own item 1.
 static NEXT_NUMBER: AtomicU32 = AtomicU32::new(2);
@@ -54,6 +59,30 @@ impl Trial {
         outcome
     }
 
+    /// Like [`disturb`](Self::disturb), for an operation with a transaction. If its commit keeps
+    /// failing, `end_lease` runs, and must make the operation fail.
+    ///
+    /// # Panics
+    /// When the operation succeeds although its commit got no reply.
+    pub async fn disturb_transaction<T, E>(
+        &self,
+        operation: impl Future<Output = Result<T, E>>,
+        end_lease: impl Future,
+    ) -> Result<T, E> {
+        let mut operation = pin!(self.disturb(operation));
+        while self.proxy.seen().reset_retries < 2 {
+            if let Ok(outcome) = timeout(Duration::from_millis(5), &mut operation).await {
+                return outcome;
+            }
+        }
+
+        end_lease.await;
+        let outcome = operation.await;
+        assert!(outcome.is_err(), "the commit's outcome is unknown");
+
+        outcome
+    }
+
     /// Applies a late write that is still held back. Call it before the final recovery and audit.
     ///
     /// # Panics
@@ -81,22 +110,32 @@ where
     let writes = control[0].1.writes;
     assert!(writes > 0, "the operation writes nothing");
 
-    let fault = |write, arrival| Some(Fault { write, arrival });
-    let extremes = [Arrival::Never, Arrival::After(0), Arrival::Last];
-    let first = (0..writes).flat_map(|write| extremes.map(|arrival| fault(write, arrival)));
+    let first = (0..writes).flat_map(|write| at_extremes(write, Resets::FirstRetry));
+    let mut results = trials.run(first).await;
 
-    let mut second = Vec::new();
-    for (tried, seen) in trials.run(first).await {
-        if let Some(Fault { write, arrival: Arrival::Last }) = tried {
+    let commits = results.iter().filter(|(_, seen)| seen.failed.as_deref() == Some(COMMIT));
+    let commits = BTreeSet::from_iter(commits.filter_map(|(fault, _)| Some(fault.as_ref()?.write)));
+    let unknown = commits.into_iter().flat_map(|write| at_extremes(write, Resets::EachRetry));
+    results.extend(trials.run(unknown).await);
+
+    let mut late = Vec::new();
+    for (tried, seen) in results {
+        if let Some(fault @ Fault { arrival: Arrival::Last, .. }) = tried {
             let positions = (1..seen.later_requests).filter(|position| is_tried(*position));
-            second.extend(positions.map(|position| fault(write, Arrival::After(position))));
+            let arrivals = positions.map(Arrival::After);
+            late.extend(arrivals.map(|arrival| Some(Fault { arrival, ..fault })));
         }
     }
-    trials.run(second).await;
+    trials.run(late).await;
 
     let Trials { started, failures, .. } = trials;
     println!("{writes} writes, {started} trials");
     assert!(failures.is_empty(), "of {started} trials, these failed:\n{}", failures.join("\n"));
+}
+
+fn at_extremes(write: usize, resets: Resets) -> [Option<Fault>; 3] {
+    let arrivals = [Arrival::Never, Arrival::After(0), Arrival::Last];
+    arrivals.map(|arrival| Some(Fault { write, arrival, resets }))
 }
 
 fn is_tried(position: usize) -> bool {

@@ -19,6 +19,15 @@ pub(super) struct Fault {
     /// The position of the write among those that are sent while the proxy is armed.
     pub(super) write: usize,
     pub(super) arrival: Arrival,
+    pub(super) resets: Resets,
+}
+
+/// Which retries of the failed write are reset too.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Resets {
+    FirstRetry,
+    /// The driver retries a commit for two minutes, so only this leaves its outcome unknown.
+    EachRetry,
 }
 
 /// When the failed write reaches the server.
@@ -37,6 +46,7 @@ pub(super) struct Seen {
     pub(super) writes: usize,
     /// The command of the failed write.
     pub(super) failed: Option<String>,
+    pub(super) reset_retries: usize,
     /// The requests that have overtaken it.
     pub(super) later_requests: usize,
 }
@@ -54,7 +64,7 @@ struct State {
     is_armed: bool,
     is_closed: bool,
     seen: Seen,
-    /// The failed write, until the driver has retried it.
+    /// The failed write, while its retries are reset.
     awaits_retry: Option<Message>,
     /// The failed write, until it is delivered.
     held: Option<Message>,
@@ -123,7 +133,11 @@ impl State {
             return true;
         }
 
-        if self.awaits_retry.take_if(|failed| request.is_retry_of(failed)).is_some() {
+        if self.awaits_retry.as_ref().is_some_and(|failed| request.is_retry_of(failed)) {
+            self.seen.reset_retries += 1;
+            if self.fault.is_some_and(|fault| fault.resets == Resets::FirstRetry) {
+                self.awaits_retry = None;
+            }
             return false;
         }
 

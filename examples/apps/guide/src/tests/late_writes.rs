@@ -15,6 +15,7 @@ struct Books {
     orders: Vec<String>,
     /// The orders whose buyers were told that they are placed.
     confirmed: Vec<String>,
+    has_failed_call: bool,
 }
 
 async fn compete<F>(trial: Trial, buy: fn(Database, i32, String) -> F) -> Books
@@ -31,14 +32,16 @@ where
     let order = |id: &String| locks.scope(buy(db.clone(), item, id.clone()));
     let ids = ["ann", "bob"].map(|buyer| format!("{item}/{buyer}"));
 
-    let first = trial.disturb(order(&ids[0])).await;
+    let end_lease = async { locks.force_release(format!("stock:{item}")).await };
+    let first = trial.disturb_transaction(order(&ids[0]), end_lease).await;
     let rival = order(&ids[1]).await.expect("MongoDB runs");
     let retry = order(&ids[0]).await.expect("MongoDB runs");
     trial.deliver().await;
 
     let found = items.find_one(doc! { "_id": item }).await.expect("MongoDB runs");
     let stock = found.expect("the item exists").get_i32("stock").expect("it is a number");
-    let mut books = Books { stock, orders: Vec::new(), confirmed: Vec::new() };
+    let has_failed_call = first.is_err();
+    let mut books = Books { stock, orders: Vec::new(), confirmed: Vec::new(), has_failed_call };
 
     for (id, is_confirmed) in ids.into_iter().zip([first.unwrap_or(false) || retry, rival]) {
         let stored = db.collection::<Document>("orders").find_one(doc! { "_id": &id }).await;
@@ -53,8 +56,12 @@ where
     books
 }
 
-/// The guide says that this version may lose a unit.
+/// The guide says that this version may lose a unit if a write fails.
 fn assert_not_oversold(books: &Books) {
+    if !books.has_failed_call {
+        return assert_sold_once(books);
+    }
+
     assert!(books.orders.len() <= 1, "{books:?}");
     assert!(books.confirmed.iter().all(|id| books.orders.contains(id)), "{books:?}");
 }
