@@ -134,6 +134,10 @@ pub(crate) enum Warning {
     )]
     LostUnnoticed { key: String },
     #[error(
+        "lock `{key}` may have been lost: the connection broke during its release, and the retry found no lock"
+    )]
+    MaybeLost { key: String },
+    #[error(
         "{0}; --hold-at-least is not confirmed, so the job may run again before that time has passed"
     )]
     NotKept(String),

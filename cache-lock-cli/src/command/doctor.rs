@@ -31,7 +31,8 @@ use crate::{
 
 const AFTER_HELP: &str = "\
 It acquires and releases a test lock, and leaves nothing behind. On a cluster or a quorum it checks each server. A check that \
-the server or the user's ACL does not allow is listed as \"not checked\", and does not change the exit code.
+the server or the user's ACL does not allow is listed as \"not checked\", and does not change the exit code. However, it warns if it \
+cannot confirm that enough sentinels are running for a failover.
 
 Exit codes:
   0   no error was found (with --strict, no warning either)

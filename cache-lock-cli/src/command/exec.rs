@@ -169,6 +169,7 @@ async fn release(guard: Guard, options: &Options, kept_until: Instant) -> Result
         Ok(ReleaseOutcome::Unknown) if is_kept() => {
             Err(Warning::NotKept(format!("the server no longer has lock `{key}`")))
         }
+        Ok(ReleaseOutcome::Unknown) => Err(Warning::MaybeLost { key }),
         Ok(_) => Ok(()),
         Err(error) if is_kept() => Err(Warning::NotKept(error.to_string())),
         Err(error) => Err(Warning::NotReleased(error)),

@@ -1,6 +1,11 @@
 //! A lock that is lost ends its command, or warns.
 
-use test_support::{Data, Direction, Fault, Proxy, RedisServer, Running};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::SeqCst},
+};
+
+use test_support::{Data, Direction, Fault, Proxy, RedisServer, Running, Verdict};
 
 use crate::{
     common::{PROGRAM, assert_lost, exec, has_ended, hold, wait_for_renewals, wait_until_ended},
@@ -142,6 +147,27 @@ fn loss_before_the_first_renewal_is_one_warning() {
         assert!(output.stderr.contains("lock `job` was lost"), "{option}: {output:?}");
         assert_eq!(output.stderr.starts_with(r#"{"warning":"#), option == "--json");
     }
+}
+
+#[test]
+fn loss_that_a_broken_connection_hides_is_one_warning() {
+    let redis = RedisServer::start();
+    let resets_next = Arc::new(AtomicBool::new(false));
+    let switch = Arc::clone(&resets_next);
+    let proxy = Proxy::with_rule(redis.port(), move |_, _| {
+        if switch.swap(false, SeqCst) { Verdict::Close("") } else { Verdict::Pass }
+    });
+
+    let command = hold(&redis.url_through(proxy.port()), &[]);
+    redis.cli(&["DEL", "job"]);
+
+    // The next request is the release, since the lease is long.
+    resets_next.store(true, SeqCst);
+    command.process.signal("HUP");
+
+    let output = command.finish();
+    assert_eq!(output.code, Some(129));
+    assert_eq!(output.stderr.matches("lock `job` may have been lost").count(), 1, "{output:?}");
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 41] = [
+const CASES: [Case; 42] = [
     (&["eviction"], || {
         replying(
             "INFO",
@@ -100,6 +100,19 @@ const CASES: [Case; 41] = [
         wait_until("the replicas are gone", || {
             servers.servers()[0].cli(&["INFO", "replication"]).contains("connected_slaves:0")
         });
+        Stage { url: servers.url(), _running: vec![Box::new(servers)] }
+    }),
+    (&["no-replica"], || {
+        let never_promoted =
+            || sound().config("min-replicas-to-write", "1").config("replica-priority", "0");
+        let servers = ReplicatedRedis::with(never_promoted);
+
+        for sentinel in servers.sentinels() {
+            wait_until("it knows the priorities", || {
+                let replicas = sentinel.cli(&["SENTINEL", "REPLICAS", "main"]);
+                replicas.matches("slave-priority\n0").count() == servers.servers().len() - 1
+            });
+        }
         Stage { url: servers.url(), _running: vec![Box::new(servers)] }
     }),
     (&["unconfirmed-sentinels"], || {
@@ -371,6 +384,24 @@ fn nothing_is_wrong_behind_sound_sentinels() {
     let (code, found, report) = problems(&servers.url());
     assert_eq!((code, found), (Some(0), vec![]), "{report:#}");
     assert_eq!(report["figures"]["sentinels"], 3);
+    assert_eq!(report["unseen"], Value::Array(vec![]));
+
+    let primary = servers.primary();
+    let with_one = servers.sentinels()[0].sentinel_url(&primary.url_through(primary.port()));
+    let (_, _, report) = problems(&with_one);
+    assert!(report["unseen"].to_string().contains("names only 1 of 3"), "{report:#}");
+}
+
+#[test]
+fn test_records_expire_if_they_cannot_be_deleted() {
+    let server = sound().user("app", "word", "~* &* +@all -del").start();
+    problems(&server.url_of_user("app"));
+
+    let keys = server.cli(&["KEYS", "*"]);
+    assert!(!keys.is_empty());
+    for key in keys.lines() {
+        assert_ne!(server.cli(&["TTL", key]), "-1", "{key}");
+    }
 }
 
 /// As on a managed server.

@@ -203,9 +203,10 @@ impl Problem {
                 (Warning, "Run at least three sentinels, on machines that fail independently.")
             }
             Self::SilentSentinel => (Warning, "Start the sentinel, or remove it from the URL."),
-            Self::NoReplica => {
-                (Warning, "Start or add a replica: the sentinels have no server to fail over to.")
-            }
+            Self::NoReplica => (
+                Warning,
+                "Start or add a replica whose `replica-priority` is not 0: the sentinels have no server to fail over to.",
+            ),
             Self::Clock => (
                 Warning,
                 "Synchronize the clocks with NTP. Fencing tokens keep increasing after a failover only if the clocks agree.",

@@ -79,6 +79,9 @@ impl Lacks {
         ];
         self.to_group = self.denied(node, &commands).await?;
 
+        // The record must expire, since the user may not be allowed to delete it.
+        let _ = node.command(command(&["PEXPIRE", waiting, TTL_MILLIS])).await;
+
         let count = [("+pubsub|numsub", &["PUBSUB", "NUMSUB", CHANNEL][..])];
         self.to_count = !self.denied(node, &count).await?.is_empty();
         Ok(())

@@ -46,8 +46,11 @@ impl View {
 }
 
 pub(super) async fn check(locks: &LockManager, report: &mut Report) {
+    let replies = locks.ask_sentinels("MASTER").await;
+    let in_url = replies.len();
+
     let mut views = Vec::new();
-    for (sentinel, reply) in locks.ask_sentinels("MASTER").await {
+    for (sentinel, reply) in replies {
         match reply.map(HashMap::from_redis_value) {
             Ok(Ok(fields)) => views.push(View { sentinel, fields }),
             Ok(Err(error)) => report.miss("a sentinel", format!("{sentinel}: {error}")),
@@ -58,8 +61,9 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
 
     if let Some(view) = views.last() {
         check_service(view, report);
-        check_agreement(&views, report);
+        check_agreement(&views, in_url, report);
         check_quorum(locks, &views, report).await;
+        check_priorities(locks, &views, report).await;
     }
 }
 
@@ -90,7 +94,13 @@ fn check_service(view: &View, report: &mut Report) {
     }
 }
 
-fn check_agreement(views: &[View], report: &mut Report) {
+fn check_agreement(views: &[View], in_url: usize, report: &mut Report) {
+    let known = views.iter().filter_map(View::sentinels).max().unwrap_or(0);
+    if in_url < known {
+        let why = format!("the URL names only {in_url} of {known} sentinels");
+        report.miss("whether all sentinels name the same primary", why);
+    }
+
     if views.iter().all(|view| view.agrees_with(&views[0])) {
         return;
     }
@@ -125,4 +135,39 @@ async fn check_quorum(locks: &LockManager, views: &[View], report: &mut Report) 
             format!("a failover needs {needed} sentinels, but only {running} could be checked");
         report.find(Problem::UnconfirmedSentinels, fact);
     }
+}
+
+/// Sentinel never promotes a replica with the priority 0.
+async fn check_priorities(locks: &LockManager, views: &[View], report: &mut Report) {
+    const WHAT: &str = "the replicas' priorities, by SENTINEL REPLICAS";
+
+    let mut priorities = Vec::new();
+    for (sentinel, reply) in locks.ask_sentinels("REPLICAS").await {
+        match reply.map(Vec::<HashMap<String, String>>::from_redis_value) {
+            Ok(Ok(replicas)) => {
+                priorities.extend(replicas.iter().filter(|replica| is_up(replica)).map(priority))
+            }
+            Ok(Err(error)) => report.miss(WHAT, format!("{sentinel}: {error}")),
+            // A sentinel that does not respond has already been reported.
+            Err(_) if views.iter().all(|view| view.sentinel != sentinel) => {}
+            Err(error) => report.miss(WHAT, format!("{sentinel}: {error}")),
+        }
+    }
+
+    if priorities.contains(&None) {
+        report.miss(WHAT, "its reply lacks them");
+    } else if !priorities.is_empty() && priorities.iter().all(|priority| *priority == Some(0)) {
+        report.find(
+            Problem::NoReplica,
+            "each running replica has `replica-priority 0`, which forbids its promotion",
+        );
+    }
+}
+
+fn is_up(replica: &HashMap<String, String>) -> bool {
+    replica.get("flags").is_none_or(|flags| !flags.contains("s_down"))
+}
+
+fn priority(replica: &HashMap<String, String>) -> Option<u32> {
+    replica.get("slave-priority")?.parse().ok()
 }

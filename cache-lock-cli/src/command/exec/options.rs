@@ -50,7 +50,8 @@ pub(crate) struct Options {
     #[arg(short, long, conflicts_with = "wait")]
     pub(super) nonblock: bool,
     /// How long to wait for the lock, such as 500ms, 10s, 5m or 1h. It includes waiting for a
-    /// server that is unreachable at the start [default: no limit, once connected]
+    /// server that is unreachable at the start, although the first connection attempt may take 5s
+    /// [default: no limit, once connected]
     #[arg(short, long, value_name = "TIME", value_parser = duration)]
     wait: Option<Duration>,
     /// Exit code if the lock is held

@@ -112,7 +112,12 @@ fn behind_sentinels() {
 fn on_the_sentinels() {
     let servers = ReplicatedRedis::with(sound);
     let url = servers.url() + SENTINEL_USER;
-    let rules = ["+sentinel|master", "+sentinel|get-master-addr-by-name", "+sentinel|ckquorum"];
+    let rules = [
+        "+sentinel|master",
+        "+sentinel|get-master-addr-by-name",
+        "+sentinel|ckquorum",
+        "+sentinel|replicas",
+    ];
 
     let remarks_without = |denied: &str| {
         let allowed = Vec::from_iter(rules.into_iter().filter(|rule| *rule != denied));
