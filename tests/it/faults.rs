@@ -7,6 +7,7 @@ mod isolation;
 mod long_outages;
 mod lost_replies;
 mod outages;
+mod pauses;
 mod script_text;
 mod silent_connections;
 mod wakers;

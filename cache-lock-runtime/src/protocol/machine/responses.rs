@@ -347,8 +347,9 @@ impl Machine<'_> {
         }
 
         // A request that does not join the waiting list leaves an earlier entry of its token there.
-        let kind =
-            if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
+        // A quorum has no such list, and its response has ended the token.
+        let was_listed = kind.may_be_listed() && self.env.waiting == Waiting::Listed;
+        let kind = if listed || was_listed { RequestKind::Again } else { RequestKind::New };
         self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
 
         if self.queue.waiters.is_empty() {

@@ -9,7 +9,11 @@ use crate::{
         waiter_queue::WaiterQueue,
     },
     types::{
-        error::LostReason, fence::TokenRange, key::LockKey, lease::Lease, options::Settings,
+        error::{BackendError, BackendErrorKind, LostReason},
+        fence::TokenRange,
+        key::LockKey,
+        lease::Lease,
+        options::Settings,
         owner::TokenSource,
     },
 };
@@ -137,6 +141,27 @@ fn a_listed_token_leaves_the_list_with_the_last_waiter() {
     key.at(due, |machine| machine.on_response(&token, busy(false)));
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
     assert!(key.queue.is_idle());
+}
+
+/// A quorum ends such a token without a vote, so the same request would never succeed.
+#[test]
+fn a_quorum_gets_a_new_token_after_a_late_grant() {
+    let mut key = Key { waiting: Waiting::Polled, ..Key::new() };
+    let late = START + EXPIRE;
+    key.at(START, |machine| machine.join(&waiter(EXPIRE * 2)));
+    let token = key.request().token;
+
+    let granted = acquired_at_start(TokenRange::new(1, 1));
+    key.at(late, |machine| machine.on_response(&token, Ok(granted)));
+    assert!(matches!(key.request().kind, RequestKind::Again));
+
+    let ended = AcquireResponse::Undecided(BackendError::new(BackendErrorKind::Unavailable, ""));
+    key.at(late, |machine| machine.on_response(&token, Ok(ended)));
+    let due = key.due();
+    key.at(due, |machine| machine.on_timer());
+
+    let next = key.request();
+    assert!(matches!(next.kind, RequestKind::New) && next.token != token, "{next:?}");
 }
 
 /// The first waiter has changed when the response arrives, and wants another lease length than was
