@@ -6,6 +6,7 @@
 //! blocked, and run ahead in tests that pause the clock.
 
 use std::{
+    cell::Cell,
     io, mem,
     pin::{Pin, pin},
     sync::{Arc, OnceLock, mpsc},
@@ -29,6 +30,17 @@ use crate::{
 
 /// How long a driver keeps running after its manager was dropped, to send the remaining requests.
 const LINGER: Duration = Duration::from_secs(2);
+
+thread_local! {
+    static IS_DRIVER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this is a manager's thread. The current runtime does not tell, since a blocking call
+/// enters the driver's runtime on its own thread.
+#[cfg(feature = "redis")]
+pub(crate) fn is_driver_thread() -> bool {
+    IS_DRIVER.get()
+}
 
 #[derive(Debug)]
 pub(crate) struct Driver {
@@ -118,6 +130,8 @@ impl Driver {
         // The runtime is built on its own thread, since dropping a runtime is forbidden in async
         // code.
         std::thread::Builder::new().name("cache-lock".to_owned()).spawn(move || {
+            IS_DRIVER.set(true);
+
             let mut builder = runtime::Builder::new_current_thread();
             // By default, a renewal's timer and its reply would each wait for 61 polls of busy tasks.
             builder.event_interval(1);

@@ -60,18 +60,28 @@ impl Args {
                 retain.span(),
                 "`retain` keeps the lock after the body, so other processes that only try it need a second request; remove `retain` or `skip_if_locked`",
             );
-        } else if let (&Time::Millis(retain, span), Some(&Time::Millis(expire, _))) =
-            (retain, self.expire.as_ref())
-            && retain > expire / 2
+        } else if let (&Time::Millis(retain, span), Some((name, lease))) =
+            (retain, self.longest_lease())
+            && retain > lease / 2
         {
             errors.at(
                 span,
                 format!(
-                    "`retain` is {}; it must be at most half of `expire`, which is {}",
+                    "`retain` is {}; it must be at most half of `{name}`, which is {}",
                     duration::display(retain),
-                    duration::display(expire)
+                    duration::display(lease)
                 ),
             );
+        }
+    }
+
+    /// The argument that limits the lease, and its milliseconds. `max_hold` shortens an inherited
+    /// `expire`.
+    fn longest_lease(&self) -> Option<(&'static str, u64)> {
+        match (&self.expire, &self.max_hold) {
+            (&Some(Time::Millis(expire, _)), _) => Some(("expire", expire)),
+            (_, &Some(Time::Millis(max_hold, _))) => Some(("max_hold", max_hold)),
+            _ => None,
         }
     }
 }

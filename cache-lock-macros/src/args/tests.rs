@@ -143,6 +143,7 @@ fn retain_is_checked_against_the_other_arguments() {
     assert_eq!(error(r#"retain = "500ms", expire = "1s""#), [""; 0]);
     for (text, expected) in [
         (r#"retain = "2s""#, "`retain` is 2s; it must be at most 1s"),
+        (r#"retain = "600ms", max_hold = "1s""#, "at most half of `max_hold`, which is 1s"),
         (r#"retain = "600ms", expire = "1s""#, "it must be at most half of `expire`, which is 1s"),
         (r#"retain = 50"#, "write `retain = \"50ms\"` for milliseconds"),
         (r#"retain = "50ms", skip_if_locked"#, "remove `retain` or `skip_if_locked`"),

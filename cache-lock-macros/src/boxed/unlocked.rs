@@ -1,9 +1,9 @@
 //! Warns about work before the box, which runs without the lock.
 
-use proc_macro2::Ident;
+use proc_macro2::{Ident, TokenStream, TokenTree};
+use quote::quote;
 use syn::{
-    Block, Expr, ExprPath, Local, Macro, Stmt, Token, UnOp, punctuated::Punctuated,
-    spanned::Spanned as _, visit::Visit,
+    Block, Expr, Local, Macro, Stmt, Token, UnOp, punctuated::Punctuated, spanned::Spanned as _,
 };
 
 use crate::{errors::Errors, pattern};
@@ -40,9 +40,9 @@ pub(super) fn check_work_before_box(
     let work = &before[first];
 
     let defined = defined_names(work).into_iter().find(|name| is_needed(name));
-    let mut involved = before[first..].iter().flat_map(defined_names).chain(used_names(work));
+    let involved = identifiers(quote!(#(#before)*)).into_iter().find(|name| is_needed(name));
 
-    let advice = match (defined, involved.find(|name| is_needed(name))) {
+    let advice = match (defined, involved) {
         (Some(name), _) => format!(
             "the attribute uses `{name}`, so compute it in the caller, and pass it as a parameter"
         ),
@@ -59,18 +59,15 @@ fn defined_names(statement: &Stmt) -> Vec<&Ident> {
     pattern::names(&local.pat).into_iter().map(|name| &name.ident).collect()
 }
 
-fn used_names(statement: &Stmt) -> Vec<&Ident> {
-    struct Collect<'a>(Vec<&'a Ident>);
+/// All identifiers count, also within macros, since a reference to the key may change it later.
+fn identifiers(tokens: TokenStream) -> Vec<Ident> {
+    let within = |token| match token {
+        TokenTree::Ident(name) => vec![name],
+        TokenTree::Group(group) => identifiers(group.stream()),
+        TokenTree::Literal(_) | TokenTree::Punct(_) => Vec::new(),
+    };
 
-    impl<'a> Visit<'a> for Collect<'a> {
-        fn visit_expr_path(&mut self, path: &'a ExprPath) {
-            self.0.extend(path.path.get_ident());
-        }
-    }
-
-    let mut collect = Collect(Vec::new());
-    collect.visit_stmt(statement);
-    collect.0
+    tokens.into_iter().flat_map(within).collect()
 }
 
 fn only_copies(statement: &Stmt) -> bool {

@@ -217,8 +217,9 @@ impl LockManager {
     /// was not adopted within the `expire` of its guard. [`LockError::Backend`] if the request
     /// failed, in which case the ticket may no longer be valid.
     ///
-    /// [`LockError::ShutDown`] during a drain leaves the ticket valid, since a drain waits for each
-    /// adoption that has begun. A shutdown does not wait, so the ticket may then be used up.
+    /// [`LockError::ShutDown`] leaves the ticket valid. A drain waits for each adoption that has
+    /// begun, within its grace. If the manager shuts down during an adoption, the ticket is used up,
+    /// and the error is [`LockError::Lost`] with [`LostReason::ShutDown`].
     ///
     /// # Cancel safety
     /// A cancelled call may have used up the ticket. The lock is then released in the background.
@@ -233,10 +234,11 @@ impl LockManager {
         let _section = self.core().sections.enter(key);
         match (self.adopt_key(key, record, options).await, untrimmed) {
             (Err(LockError::Lost { reason: LostReason::TicketOver, .. }), Some(untrimmed)) => {
-                let over = LockError::Lost { key: key.clone(), reason: LostReason::TicketOver };
-                Box::pin(self.adopt_key(untrimmed, record, options))
-                    .await
-                    .map_err(|error| if error.is_lost() { over } else { error })
+                let adopted = Box::pin(self.adopt_key(untrimmed, record, options)).await;
+                adopted.map_err(|error| match error {
+                    LockError::Lost { reason, .. } => LockError::Lost { key: key.clone(), reason },
+                    other => other,
+                })
             }
             (adopted, _) => adopted,
         }
@@ -289,7 +291,7 @@ impl LockManager {
         let guard = UnfencedGuard::new(Arc::clone(core), acquired, started.elapsed());
         // Checked after the renewer has the lease, so that a later shutdown finds it there.
         if core.is_closed() {
-            return Err(LockError::ShutDown);
+            return Err(lost(LostReason::ShutDown));
         }
 
         LockGuard::new(guard)

@@ -155,7 +155,8 @@ async fn sharded_server_of_a_quorum_gets_a_warning() {
     let [first, second] = servers.each_ref().map(|server| server.url_through(server.port()));
 
     let builder = LockManager::builder().restart_wait(std::time::Duration::ZERO);
-    builder.connect_quorum([first + "?sharded=true", second]).await.expect("they run");
+    let quoted = format!("\"{first}?sharded=true\"");
+    builder.connect_quorum([quoted, second]).await.expect("they run");
 
     assert_eq!(servers.map(|server| log.count(server.port(), "`sharded`")), [1, 0]);
 }

@@ -162,7 +162,7 @@ impl Address {
             {
                 format!("[{host}]:{port}")
             }
-            _ => redacted(&address.to_string()),
+            _ => redacted(&without_credentials(address.to_string())),
         };
 
         // A user without a password is not sent, and is probably a password whose colon was
@@ -174,6 +174,14 @@ impl Address {
             0 => format!("{scheme}://{user}{address}"),
             db => format!("{scheme}://{user}{address}/{db}"),
         }
+    }
+}
+
+/// With one slash too many, `unix://:password@/path` has its password in the path.
+fn without_credentials(address: String) -> String {
+    match address.split_once(':') {
+        Some((start, rest)) if rest.contains('@') => format!("{start}:.."),
+        _ => address,
     }
 }
 

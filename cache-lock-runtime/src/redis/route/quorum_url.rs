@@ -99,11 +99,11 @@ impl QuorumServers {
         }
 
         let address = |url: &String| match url::parse(url, settings)? {
-            _ if Query::of(url).get("restart_wait").is_some() => Err(invalid(
+            _ if Query::of(&url::normalized(url)).get("restart_wait").is_some() => Err(invalid(
                 "`restart_wait` does not belong in the URL of one server; use `LockManagerBuilder::restart_wait`",
             )),
             Parsed { endpoint, sentinels: None, seeds } if seeds.is_empty() => {
-                if Query::of(url).sharded() == Ok(Some(true)) {
+                if Query::of(&url::normalized(url)).sharded() == Ok(Some(true)) {
                     log::warn!(
                         warning = warning::SUSPICIOUS_INPUT,
                         server = &*endpoint.name,

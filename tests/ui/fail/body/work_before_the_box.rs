@@ -63,6 +63,13 @@ fn reads_in_a_macro(stock: &Mutex<u8>) -> Pin<Box<dyn Future<Output = Result<u8,
     Box::pin(async move { Ok(1) })
 }
 
+#[cache_lock(prefix = "user", key = "{email}")]
+fn borrowed_key(mut email: String) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    let text = &mut email;
+    text.make_ascii_lowercase();
+    Box::pin(async move { Ok(1) })
+}
+
 // This one has no warning.
 #[cache_lock(prefix = "stock", key = "{name}")]
 fn clones(name: &str, shop: &(Arc<u8>, u8)) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
