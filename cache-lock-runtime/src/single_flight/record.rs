@@ -11,7 +11,7 @@ use crate::{
     util::{
         clock::Instant,
         fingerprint::{fingerprint, why_changed},
-        log,
+        log, warning,
     },
 };
 
@@ -125,7 +125,7 @@ impl<T> ValueRecord<T> {
         {
             let kept = self.ttl.min(ends - now);
             log::warn!(
-                %key, %error, ?kept,
+                warning = warning::NOT_RECORDED, %key, %error, ?kept,
                 "value not recorded: the existing record has another type or version, and is left \
                  alone; this process keeps its own value until that record expires (set `version` \
                  to give each type its own record)"
@@ -135,7 +135,7 @@ impl<T> ValueRecord<T> {
 
         let not_kept = |error: &dyn Display| {
             log::warn!(
-                %key, %error, kept = ?self.ttl,
+                warning = warning::NOT_RECORDED, %key, %error, kept = ?self.ttl,
                 "value not recorded: it does not survive a JSON round trip; this process keeps its own value"
             );
             Destination::Process(self.ttl)
@@ -149,7 +149,10 @@ impl<T> ValueRecord<T> {
         let size = text.len();
         let max_size = self.max_size;
         if size > max_size {
-            log::warn!(%key, size, max_size, "value not recorded: it is too large");
+            log::warn!(
+                warning = warning::NOT_RECORDED, %key, size, max_size,
+                "value not recorded: it is too large"
+            );
             return Destination::Nowhere;
         }
 

@@ -10,7 +10,7 @@ use crate::{
     driver::Driver,
     store::{BoxFuture, values::ValueName},
     types::error::{BackendError, BackendErrorKind},
-    util::{clock::Instant, log},
+    util::{clock::Instant, log, warning::NOT_RECORDED},
 };
 
 /// The pause after a failed write. It stays short, since the lease is running out.
@@ -66,8 +66,10 @@ impl Write {
 
         match written {
             Ok(true) => log::debug!(%key, fence = guard.fence(), size, "value recorded"),
-            Ok(false) => log::warn!(%key, "value not recorded: the lock was lost"),
-            Err(error) => log::warn!(%key, %error, "value not recorded"),
+            Ok(false) => {
+                log::warn!(warning = NOT_RECORDED, %key, "value not recorded: the lock was lost")
+            }
+            Err(error) => log::warn!(warning = NOT_RECORDED, %key, %error, "value not recorded"),
         }
     }
 }

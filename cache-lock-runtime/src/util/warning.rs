@@ -12,6 +12,8 @@ pub const LOCK_LOST: &str = "lock_lost";
 pub const NOT_RELEASED: &str = "not_released";
 /// The server has not confirmed `hold_at_least`.
 pub const NOT_KEPT: &str = "not_kept";
+/// The value of a single flight was not recorded.
+pub const NOT_RECORDED: &str = "not_recorded";
 /// A lock without `max_hold` has been held for a long time.
 pub const LONG_HOLD: &str = "long_hold";
 /// The server cannot issue fencing tokens.

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::{HOUR, RECORDED, Work, all, call, calling, sorted};
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
     store::{PATIENT, SHORT_LEASE, TestStore, on_each_store_but_quorum},
     timing::first_script_call,
@@ -51,8 +52,10 @@ async fn record_ends_with_its_time(store: TestStore) {
 }
 
 async fn value_that_is_too_large_is_not_recorded(store: TestStore) {
+    let log = Log::record();
     let locks = store.manager().await;
     let work = Work::that_is_done();
+
     // The JSON encoding adds two quotes.
     for (max_size, computed) in [(9, [1, 2]), (10, [3, 3])] {
         let options = RECORDED.max_size(max_size);
@@ -66,6 +69,10 @@ async fn value_that_is_too_large_is_not_recorded(store: TestStore) {
             assert_eq!(work.begun(), number, "{max_size}");
         }
     }
+
+    let warnings = log.matching(|record| record.field("max_size") == "9");
+    assert!(!warnings.is_empty());
+    assert!(warnings.iter().all(|record| record.field("warning").contains("not_recorded")));
 }
 
 /// A holder is stopped for longer than its lease, and then finishes its work.
@@ -125,7 +132,7 @@ async fn record_is_json_with_expiry_of_its_ttl() {
     assert_eq!(server.cli(&["EXISTS", "house:room"]), "0");
 }
 
-/// Checks the counts in docs/single-flight.md.
+/// Checks the counts in docs/internals/calls.md.
 async fn round_trips_are_those_of_docs() {
     let store = TestStore::redis();
     let server = store.server().expect("it is on Redis");

@@ -16,7 +16,7 @@ const ROWS: [[&str; 2]; 4] = [
     ["one caller, free lock, unfenced", "A lone caller takes one in"],
     [
         "8 callers, replies delayed by 0.5 ms, unfenced",
-        "With replies delayed by 0.5 ms, 8 callers take 4,800 in",
+        "With replies delayed by 0.5 ms, 8 callers take 4,800 such locks in",
     ],
 ];
 
