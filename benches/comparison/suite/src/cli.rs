@@ -8,8 +8,8 @@ use clap::{Parser, ValueEnum};
 /// Redis.
 ///
 /// It starts its own Redis servers, runs every implementation on every workload for several rounds,
-/// and writes docs/benchmarks.md with its charts and the figures in README.md. A full run takes
-/// about an hour on two cores, and needs an otherwise idle machine.
+/// and writes docs/benchmarks.md with its charts and the figures in README.md. Three rounds take
+/// about 45 minutes on two cores, and need an otherwise idle machine.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
 pub(crate) struct Options {

@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 # Benchmarks
 
 `cargo run --release -p lock-bench` generates this page, the [full tables](benchmarks/tables.md), the sale's page and the
-figures in the README. It takes about an hour, and starts its own servers.
+figures in the README. With `--rounds 3` it takes about 45 minutes. It starts its own servers.
 `--quick` takes a few minutes, and `--json FILE` writes the rows for programs.
 Key building, the attribute and hand-offs within a process have micro-benchmarks:
 `cargo bench --manifest-path benches/comparison/suite/Cargo.toml`.
