@@ -11,7 +11,7 @@ use std::{
 
 use cache_lock::{
     BackendErrorKind, InHand, LockError, LockGuard, LockManager, LockOptions, LockTicket,
-    ReleaseOutcome,
+    LostReason, ReleaseOutcome,
 };
 use test_support::{
     Direction, Fault, Proxy, RedisServer, eventually,
@@ -25,6 +25,7 @@ use crate::common::{
     monitor::{Call, Monitor},
     poll::poll_once,
     simulated::{ms, simulated},
+    store::loss,
 };
 
 simulated! {
@@ -462,8 +463,9 @@ async fn shutdown_waits_for_adoption() {
     shutdown.await;
     assert_eq!(network.record(), "(nil)");
 
+    // `LockError::ShutDown` would advise a retry in another process, but the ticket is used up.
     let error = adoption.await.expect("no panic").expect_err("the manager has ended");
-    assert!(matches!(error, LockError::ShutDown), "{error}");
+    assert_eq!(loss(&error), Some(LostReason::ShutDown), "{error}");
 }
 
 /// The server has extended the lease, but the holder does not know that. The lock is released, and

@@ -17,7 +17,6 @@ use crate::common::{
 simulated! {
     alone:
         drain_waits_for_an_adoption,
-        shutdown_during_an_adoption_reports_the_loss,
         adopt_fails_if_polled_after_the_lease_expires;
 }
 
@@ -146,14 +145,4 @@ async fn drain_waits_for_an_adoption() {
     let ((), interrupted) = tokio::join!(biased; job, locks.drain(ms(10_000)));
 
     assert_eq!(interrupted, 0);
-}
-
-/// `ShutDown` would advise a retry in another process, but the ticket is used up.
-async fn shutdown_during_an_adoption_reports_the_loss() {
-    let server = RedisServer::start();
-    let (locks, ticket) = manager_with_ticket(&server).await;
-
-    let (adopted, ()) = tokio::join!(biased; locks.adopt(&ticket, &PATIENT), locks.shutdown());
-
-    assert_eq!(loss(&adopted.expect_err("it is shut down")), Some(LostReason::ShutDown));
 }
