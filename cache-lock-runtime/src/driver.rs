@@ -35,7 +35,7 @@ thread_local! {
     static IS_DRIVER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this is a manager's thread. The current runtime does not tell, since a blocking call
+/// Whether this is a manager's thread. The current runtime is no proof, since a blocking call
 /// enters the driver's runtime on its own thread.
 #[cfg(feature = "redis")]
 pub(crate) fn is_driver_thread() -> bool {
