@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Runs a private MongoDB in the foreground, in the empty directory DIR, and prints its connection
-# string. The server accepts connections soon afterwards. It is mongod, or the router mongos if the
-# first option is --configdb.
+# Runs a private MongoDB in the foreground, in the empty directory DIR, and logs to standard output.
+# It is mongod, or the router mongos if the first option is --configdb.
+#
+# The server is ready once it has logged "Waiting for connections". An open port does not show that,
+# since another server may have taken the port first.
 #
 # `mongodb.sh --has-mongod` only reports through its exit code whether mongod is installed.
 set -euo pipefail
-dir=${1:?usage: mongodb.sh DIR [MONGOD_OPTION...]}
+usage="usage: mongodb.sh DIR PORT [MONGOD_OPTION...]"
+dir=${1:?$usage}
 here=$(dirname "${BASH_SOURCE[0]}")
 # set-up.sh installs MongoDB here.
 PATH=$PATH:$here/../target/mongodb/bin
@@ -20,8 +23,7 @@ if ! has_mongod; then
     exit 1
 fi
 
-port=$("$here/free-port.sh")
-echo "mongodb://127.0.0.1:$port"
+port=${2:?$usage}
 server=(mongod --dbpath "$dir")
-if [ "${2:-}" = --configdb ]; then server=(mongos); fi
-exec "${server[@]}" --quiet --logpath "$dir/mongod.log" --bind_ip 127.0.0.1 --port "$port" --nounixsocket "${@:2}"
+if [ "${3:-}" = --configdb ]; then server=(mongos); fi
+exec "${server[@]}" --quiet --bind_ip 127.0.0.1 --port "$port" --nounixsocket "${@:3}"

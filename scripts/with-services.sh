@@ -136,29 +136,19 @@ start_quorum() {
     REDIS_URL="redis-quorum://${nodes[0]}?node=${nodes[1]}&node=${nodes[2]}&restart_wait=0"
 }
 
-# Prints the first line of the service's output, and fails until that line is complete.
-mongodb_uri() {
-    local uri
-    read -r uri <"$dir/mongodb.out" && echo "$uri"
-}
-
-mongodb_listens() {
-    local uri
-    uri=$(mongodb_uri 2>/dev/null) && (: <"/dev/tcp/127.0.0.1/${uri##*:}") 2>/dev/null
-}
-
 start_mongodb() {
     if ! "$scripts/mongodb.sh" --has-mongod; then
         echo "with-services: mongod is missing: run scripts/set-up.sh with micromamba on the PATH, install MongoDB 8 yourself, or set MONGODB_URI" >&2
         exit 1
     fi
 
+    local port
     for _ in 1 2 3; do
-        start mongodb "$scripts/mongodb.sh" "$dir/mongodb" --replSet services
-        if ready "$started" 120 mongodb_listens; then
-            MONGODB_URI=$(mongodb_uri)
-            export MONGODB_URI
-            "$scripts/mongodb-initiate.sh" "${MONGODB_URI##*:}" || fail mongodb
+        port=$("$scripts/free-port.sh")
+        start mongodb "$scripts/mongodb.sh" "$dir/mongodb" "$port" --replSet services
+        if ready "$started" 120 grep -qs "Waiting for connections" "$dir/mongodb.out"; then
+            export MONGODB_URI=mongodb://127.0.0.1:$port
+            "$scripts/mongodb-initiate.sh" "$port" || fail mongodb
             return
         fi
     done

@@ -6,16 +6,16 @@ mod write_proxy;
 
 use std::env;
 use std::fs;
-use std::net::TcpStream;
 use std::process::Command;
 use std::sync::OnceLock;
 
 pub use self::faults::{Trial, fail_each_write};
+use crate::port::free_port;
 use crate::process::Process;
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;
 
-/// The script that runs `mongod` and prints the connection string.
+/// The script that runs `mongod`.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongodb.sh");
 const INITIATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongodb-initiate.sh");
 
@@ -105,20 +105,35 @@ impl MongoServer {
     /// When the server does not start.
     #[must_use]
     pub fn with(options: &[&str]) -> Self {
+        let server = (0..5).find_map(|_| Self::on_port(free_port(), options));
+        server.expect("MongoDB finds a free port")
+    }
+
+    /// Like [`with`](Self::with), but returns `None` if another process has taken the port.
+    ///
+    /// # Panics
+    /// When the server does not start for another reason.
+    #[must_use]
+    pub fn on_port(port: u16, options: &[&str]) -> Option<Self> {
         let dir = TempDir::new("mongodb");
         let mut command = Command::new(SCRIPT);
-        command.arg(dir.path()).args(options);
+        command.arg(dir.path()).arg(port.to_string()).args(options);
         let mut process = Process::spawn(command, dir.path());
-        let mut uri = String::new();
+
+        // A connection to the port could reach another test's server.
+        let log = || fs::read_to_string(dir.join("out.log")).unwrap_or_default();
         wait_until("MongoDB listens", || {
-            assert!(process.is_running(), "MongoDB did not start:\n{}", dir.log_tail("err.log"));
-            let output = fs::read_to_string(dir.join("out.log")).unwrap_or_default();
-            let Some((line, _)) = output.split_once('\n') else { return false };
-            uri = line.to_owned();
-            uri.strip_prefix("mongodb://")
-                .is_some_and(|address| TcpStream::connect(address).is_ok())
+            !process.is_running() || log().contains("Waiting for connections")
         });
-        Self { uri, _private: Some((process, dir)) }
+
+        if process.is_running() {
+            let uri = format!("mongodb://127.0.0.1:{port}");
+            return Some(Self { uri, _private: Some((process, dir)) });
+        }
+
+        let output = log() + &dir.log_tail("err.log");
+        assert!(output.contains("Address already in use"), "MongoDB did not start:\n{output}");
+        None
     }
 }
 

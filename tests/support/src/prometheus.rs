@@ -1,5 +1,5 @@
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -45,8 +45,11 @@ impl Prometheus {
                 .arg(format!("--web.listen-address=127.0.0.1:{port}"))
                 .current_dir(dir.path());
             let mut process = Process::spawn(command, dir.path());
+
+            // A connection to the port could reach another test's server.
             wait_until("Prometheus listens", || {
-                !process.is_running() || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
+                let log = fs::read_to_string(dir.join("err.log")).unwrap_or_default();
+                !process.is_running() || log.contains("Server is ready to receive web requests")
             });
             if process.is_running() {
                 return Self { _process: process, dir, port };

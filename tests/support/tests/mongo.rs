@@ -1,4 +1,4 @@
-//! The MongoDB server of the tests responds to a driver's first command.
+//! The MongoDB server of the tests is private, and responds to a driver's first command.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -35,4 +35,11 @@ fn server_reports_a_wire_version_that_current_drivers_accept() {
     let value = &reply[at + name.len()..][..4];
     let version = u32::from_le_bytes(value.try_into().expect("four bytes"));
     assert!(version >= 9, "drivers refuse wire version {version}");
+}
+
+#[test]
+fn server_of_another_test_is_not_mistaken_for_a_new_one() {
+    let other = MongoServer::private();
+
+    assert!(MongoServer::on_port(other.port(), &[]).is_none());
 }
