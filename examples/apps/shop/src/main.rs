@@ -8,7 +8,7 @@ mod sale;
 mod session;
 mod store;
 
-use std::{env, error::Error, io, time::Duration};
+use std::{env, error::Error, io, process, time::Duration};
 
 use cache_lock::LockManager;
 use mongodb::{Client, bson::doc, options::ClientOptions};
@@ -25,7 +25,7 @@ const STEP: Duration = Duration::from_secs(2);
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     // A writer that blocks would stop the renewals of all locks. This one drops lines instead.
-    let (log, _flush) =
+    let (log, flush) =
         NonBlockingBuilder::default().buffered_lines_limit(10_000).finish(io::stderr());
     tracing_subscriber::fmt().with_writer(log).init();
 
@@ -62,7 +62,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 
     println!("stopped; {interrupted} sales were interrupted");
-    Ok(())
+    drop(flush);
+
+    // Returning would shut the runtime down, and the MongoDB driver panics if it is sending a request
+    // at that moment. It sends one in the background whenever a client is dropped.
+    process::exit(0)
 }
 
 /// Connects to MongoDB, and starts its health check.
