@@ -4,12 +4,14 @@
 //! nodes, because `CLUSTER SLOTS` has no epoch, and a node that is cut off from the cluster bus
 //! reports an old map.
 
+mod round;
+
 use std::{mem, time::Duration};
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use redis::{RedisError, cmd};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use self::round::Round;
 use super::topology::{Topology, most_common};
 use crate::{
     redis::{
@@ -83,16 +85,13 @@ pub(super) async fn of_seeds(
     ours: Option<&Topology>,
     on_disagreement: impl Fn(),
 ) -> Result<Topology, NoTopology> {
-    let mut order: Vec<_> = seeds.iter().enumerate().collect();
+    let mut order: Vec<_> = seeds.iter().map(|seed| (seed.clone(), None)).collect();
     if ours.is_some() {
         fastrand::shuffle(&mut order);
     }
 
-    let mut next = order
-        .into_iter()
-        .map(|(position, seed)| async move { (position, connect_and_load(server, seed).await) });
     let at_once = if ours.is_some() { 1 } else { seeds.len() };
-    let mut pending: FuturesUnordered<_> = next.by_ref().take(at_once).collect();
+    let mut round = Round::start(server, order, at_once);
 
     let mut reports = Vec::new();
     let mut failure = None;
@@ -100,7 +99,7 @@ pub(super) async fn of_seeds(
     let mut deadline = None;
     loop {
         let wait_until = deadline.unwrap_or(Instant::now() + STAGGER);
-        match timeout_at(wait_until, pending.next()).await {
+        match timeout_at(wait_until, round.next()).await {
             Ok(Some((_, Ok((_, report)))))
                 if ours.is_some_and(|ours| ours.is_same_cluster(&report)) =>
             {
@@ -109,8 +108,8 @@ pub(super) async fn of_seeds(
                 }
                 return Ok(report);
             }
-            Ok(Some((position, Ok((_, report))))) => {
-                reports.push((position, report));
+            Ok(Some((seed, Ok((_, report))))) => {
+                reports.push((seed, report));
                 // A new manager waits only briefly for the other seeds, but a change of cluster
                 // waits for all.
                 if ours.is_none() {
@@ -128,9 +127,7 @@ pub(super) async fn of_seeds(
             Ok(None) | Err(_) => break,
         }
 
-        if let Some(request) = next.next() {
-            pending.push(request);
-        }
+        round.widen();
     }
 
     // The busy seed may still belong to our cluster.
@@ -139,7 +136,7 @@ pub(super) async fn of_seeds(
     }
 
     // The URL's order breaks a tie, so that all managers choose alike.
-    reports.sort_by_key(|(position, _)| *position);
+    reports.sort_by_key(|(seed, _)| seeds.iter().position(|other| other.is_same(seed)));
     let reports: Vec<_> = reports.into_iter().map(|(_, report)| report).collect();
     let chosen = most_common(&reports, Topology::is_same_cluster);
     let (topology, votes) = chosen.ok_or_else(|| failure.unwrap_or_else(|| silent().into()))?;
@@ -170,22 +167,14 @@ impl Voters {
         expects_change: bool,
     ) -> Option<Topology> {
         let candidates = self.candidates(seeds, ours, suspect);
-        let mut next = candidates.into_iter().map(|(address, session)| async move {
-            match session {
-                Some(mut session) => {
-                    load(server, &mut session, None).await.map(|report| (session, report))
-                }
-                None => connect_and_load(server, &address).await,
-            }
-        });
         let at_once = if expects_change { MAJORITY } else { 1 };
-        let mut pending: FuturesUnordered<_> = next.by_ref().take(at_once).collect();
+        let mut round = Round::start(server, candidates, at_once);
 
         let mut reports = Vec::new();
         let mut deadline = None;
         while deadline.is_none_or(|deadline| Instant::now() < deadline) {
-            match timeout(STAGGER, pending.next()).await {
-                Ok(Some(Ok((session, report)))) if ours.is_same_cluster(&report) => {
+            match timeout(STAGGER, round.next()).await {
+                Ok(Some((_, Ok((session, report))))) if ours.is_same_cluster(&report) => {
                     self.sessions.push(session);
                     let confirms = !expects_change && report.has_same_owners(ours);
                     reports.push(report);
@@ -199,7 +188,7 @@ impl Voters {
 
                     deadline.get_or_insert(Instant::now() + STAGGER * 2);
                     // A third node is needed only if two disagree.
-                    if pending.len() + votes >= MAJORITY {
+                    if round.in_flight() + votes >= MAJORITY {
                         continue;
                     }
                 }
@@ -207,9 +196,7 @@ impl Voters {
                 _ => {}
             }
 
-            if let Some(request) = next.next() {
-                pending.push(request);
-            }
+            round.widen();
         }
 
         // A changed map wins a tie if a change is expected. Otherwise the current map does.
@@ -248,21 +235,6 @@ impl Voters {
         if self.sessions.len() > 1 {
             self.sessions.clear();
         }
-    }
-}
-
-async fn connect_and_load(
-    server: &Server,
-    address: &Address,
-) -> Result<(Session, Topology), NoTopology> {
-    let node = server.node(address.clone(), None);
-    let mut session =
-        node.connect_for_one_command().await.map_err(|error| error.at_node(node.name()))?;
-
-    match load(server, &mut session, node.capabilities.sharding.reported_mode()).await {
-        Ok(topology) => Ok((session, topology)),
-        Err(NoTopology::Failed(error)) => Err(error.at_node(node.name()).into()),
-        Err(other) => Err(other),
     }
 }
 

@@ -2,13 +2,18 @@
 
 use cache_lock::{BackendErrorKind, LockError};
 use test_support::{Proxy, eventually};
+use tokio::time::sleep;
 
 use super::*;
-use crate::common::{simulated::simulated, store::records};
+use crate::common::{
+    simulated::{ms, simulated},
+    store::records,
+};
 
 simulated! {
     alone:
-        cluster_of_one_shard_is_reached_through_its_tunnel;
+        cluster_of_one_shard_is_reached_through_its_tunnel,
+        silent_seed_does_not_hide_one_that_comes_back;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,6 +54,24 @@ async fn dead_or_silent_seed_does_not_matter() {
         cycle(&locks, &keys).await;
         locks.ping().await.expect("a primary replies");
     }
+}
+
+async fn silent_seed_does_not_hide_one_that_comes_back() {
+    let cluster = Cluster::start();
+    let [silent, returning] = [0, 1].map(|node| Proxy::start(cluster.nodes()[node].port()));
+    silent.swallow();
+    returning.refuse();
+
+    let url =
+        format!("redis-cluster://127.0.0.1:{}?node=127.0.0.1:{}", silent.port(), returning.port());
+    let locks = LockManager::builder().connect_lazy(&url).expect("it is a URL");
+    let comes_back = async {
+        sleep(ms(1000)).await;
+        returning.pass();
+    };
+
+    let (guard, ()) = tokio::join!(hold(&locks, "room", &PATIENT), comes_back);
+    assert!((ms(1000)..ms(1500)).contains(&guard.waited()), "{:?}", guard.waited());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
