@@ -226,6 +226,21 @@ async fn without_redis_nothing_is_booked_and_the_page_says_so() {
     assert!(item(&page, &slot).contains("data-state=\"Free\""), "{page}");
 }
 
+/// A booking may still be on its way, and only the slot's lock can rule that out.
+#[tokio::test(flavor = "multi_thread")]
+async fn without_redis_a_slot_that_looks_free_is_not_reported_as_cancelled() {
+    let redis = RedisServer::start();
+    let service = Service::start(&[], &redis.url(), "", Stdio::null()).await;
+    let slot = service.slot(24).await;
+    let mut ann = Visitor::registered(&service, "ann@example.org").await;
+
+    drop(redis);
+    let response = ann.post(&action(&slot, "cancel"), &[]).await;
+
+    assert_eq!(response.status, 503, "{response:?}");
+    assert!(html(&response).contains(&action(&slot, "cancel")), "she can retry: {response:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_wrong_field_has_its_message_beside_it_and_above() {
     let service = Service::embedded(&[]).await;
