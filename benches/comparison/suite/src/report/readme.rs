@@ -4,15 +4,16 @@ use super::{format::Table, sale, targets};
 use crate::run::Results;
 
 /// The cases of [`targets::table`] that the README shows, each with the start of its sentence.
-const ROWS: [[&str; 2]; 4] = [
+const ROWS: [[&str; 2]; 5] = [
     [
         "4 processes with 250 callers each on one key",
         "1,000 callers in 4 processes pass through one lock in",
     ],
     [
-        "64 callers on separate keys, 750 locks each, unfenced",
-        "64 callers take 48,000 free, unfenced locks in",
+        "8 callers on separate keys, 4,000 locks each, unfenced",
+        "8 callers take 32,000 free, unfenced locks in",
     ],
+    ["64 callers on separate keys, 750 locks each, unfenced", "64 callers take 48,000 in"],
     ["one caller, free lock, unfenced", "A lone caller takes one in"],
     [
         "8 callers, replies delayed by 0.5 ms, unfenced",
