@@ -10,6 +10,7 @@ mod outages;
 mod pauses;
 mod script_text;
 mod silent_connections;
+mod stalls;
 mod wakers;
 
 use std::time::Duration;
