@@ -8,12 +8,13 @@ use crate::common::simulated::{ms, simulate};
 
 /// The stall begins just before a renewal, when the least of the lease is left.
 #[test]
-fn lease_needs_twice_the_length_of_a_stall() {
+fn lease_of_twice_a_stall_survives_it() {
     for (stall, expire, survives) in [
         (5_000, 10_000, true),
         (40_000, 80_000, true),
         // A failover with Sentinel's defaults.
         (32_000, 60_000, true),
+        // One and a half times is too little.
         (40_000, 60_000, false),
     ] {
         simulate(async {

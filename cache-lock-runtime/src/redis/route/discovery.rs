@@ -117,8 +117,13 @@ pub(super) async fn of_seeds(
                 }
             }
             Ok(Some((_, Err(error)))) if ours.is_some() && error.is_busy() => busy = Some(error),
-            // A permanent failure is the most useful one to report.
-            Ok(Some((_, Err(error)))) => {
+            Ok(Some((seed, Err(error)))) => {
+                // A change of cluster must not depend on which seed comes back first.
+                if ours.is_none() {
+                    round.retry(seed, &error);
+                }
+
+                // A permanent failure is the most useful one to report.
                 if failure.as_ref().is_none_or(NoTopology::is_transient) {
                     failure = Some(error);
                 }
@@ -169,6 +174,9 @@ impl Voters {
         let candidates = self.candidates(seeds, ours, suspect);
         let at_once = if expects_change { MAJORITY } else { 1 };
         let mut round = Round::start(server, candidates, at_once);
+        let is_known = |node: &Address| {
+            ours.primaries.iter().chain(&ours.replicas).any(|known| known.is_same(node))
+        };
 
         let mut reports = Vec::new();
         let mut deadline = None;
@@ -192,6 +200,8 @@ impl Voters {
                         continue;
                     }
                 }
+                // A seed may be another name of a known node, which would then vote twice.
+                Ok(Some((node, Err(error)))) if is_known(&node) => round.retry(node, &error),
                 Ok(None) => break,
                 _ => {}
             }

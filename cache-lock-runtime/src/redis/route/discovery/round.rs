@@ -1,7 +1,7 @@
-//! One round of requests for the slot map, which includes more nodes when its owner needs them.
+//! One round of requests for the slot map, which includes more nodes when the caller needs them.
 //!
 //! A silent node can keep a round open for all of `connect_timeout`, and no other round starts
-//! meanwhile. So the round retries the nodes that have failed, since they may be back much sooner.
+//! meanwhile. So the caller can retry nodes that have failed, which may be back much sooner.
 //! A retry never prolongs the round.
 
 use std::{time::Duration, vec};
@@ -25,6 +25,8 @@ use crate::{
 };
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// This is enough for a vote, and limits the connection attempts in a large cluster.
+const MAX_RETRIED_NODES: usize = 3;
 
 type Report = Result<(Session, Topology), NoTopology>;
 type Requests<'a> = FuturesUnordered<BoxFuture<'a, (Address, Report)>>;
@@ -77,31 +79,33 @@ impl<'a> Round<'a> {
         self.first_attempts.len()
     }
 
-    /// Returns the next report, or `None` if no first attempt is in flight. Each node yields at most
-    /// one failure and one topology. This method is cancel safe.
-    pub(super) async fn next(&mut self) -> Option<(Address, Report)> {
-        let (address, report) = if self.retries.is_empty() {
-            self.first_attempts.next().await?
-        } else {
-            let earlier = select(self.first_attempts.next(), self.retries.next()).await;
-            earlier.factor_first().0?
-        };
-
-        if report.as_ref().is_err_and(NoTopology::is_transient) {
-            self.retries.push(Box::pin(retry(self.server, address.clone())));
+    /// Keeps querying a node that has failed, for as long as its errors are transient.
+    pub(super) fn retry(&mut self, address: Address, error: &NoTopology) {
+        if !error.is_transient() || self.retries.len() == MAX_RETRIED_NODES {
+            return;
         }
-        Some((address, report))
+
+        let server = self.server;
+        self.retries.push(Box::pin(async move {
+            loop {
+                sleep(RETRY_PAUSE).await;
+
+                let report = connect_and_load(server, &address).await;
+                if !report.as_ref().is_err_and(NoTopology::is_transient) {
+                    return (address, report);
+                }
+            }
+        }));
     }
-}
 
-async fn retry(server: &Server, address: Address) -> (Address, Report) {
-    loop {
-        sleep(RETRY_PAUSE).await;
-
-        let report = connect_and_load(server, &address).await;
-        if report.is_ok() {
-            return (address, report);
+    /// Returns the next report, or `None` if no first attempt is in flight. It is cancel safe.
+    pub(super) async fn next(&mut self) -> Option<(Address, Report)> {
+        if self.retries.is_empty() {
+            return self.first_attempts.next().await;
         }
+
+        let earlier = select(self.first_attempts.next(), self.retries.next()).await;
+        earlier.factor_first().0
     }
 }
 
