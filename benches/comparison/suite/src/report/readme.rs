@@ -13,7 +13,10 @@ const ROWS: [[&str; 2]; 5] = [
         "8 callers on separate keys, 4,000 locks each, unfenced",
         "8 callers take 32,000 free, unfenced locks in",
     ],
-    ["64 callers on separate keys, 750 locks each, unfenced", "64 callers take 48,000 such locks in"],
+    [
+        "64 callers on separate keys, 750 locks each, unfenced",
+        "64 callers take 48,000 such locks in",
+    ],
     ["one caller, free lock, unfenced", "A lone caller takes one in"],
     [
         "8 callers, replies delayed by 0.5 ms, unfenced",
