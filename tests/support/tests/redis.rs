@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use test_support::{Data, RedisServer, Reply, wait_until};
+use test_support::{Cluster, Data, RedisServer, Reply, wait_until};
 
 /// Sends an inline `PING`. Returns `None` if there is no reply.
 fn ping(mut stream: TcpStream) -> Option<String> {
@@ -166,4 +166,22 @@ fn a_killed_test_process_leaves_no_server() {
         UnixStream::connect(&socket).is_err() && !socket.parent().expect("a directory").exists()
     });
     std::fs::remove_file(report).expect("the report exists");
+}
+
+#[test]
+fn nodes_of_a_new_cluster_know_each_shard() {
+    let settings = || RedisServer::builder().config("cluster-node-timeout", "600000");
+    let cluster = Cluster::with(3, 1, settings);
+
+    for node in cluster.nodes() {
+        let known = node.cli(&["CLUSTER", "NODES"]);
+        assert_eq!(known.matches(" connected").count(), 6, "{known}");
+
+        for primary in cluster.primaries() {
+            let id = primary.cli(&["CLUSTER", "MYID"]);
+            assert!(known.contains(&format!("slave {id}")), "{known}");
+        }
+
+        assert!(node.cli(&["CONFIG", "GET", "cluster-node-timeout"]).ends_with("600000"));
+    }
 }

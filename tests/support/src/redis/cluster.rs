@@ -1,4 +1,5 @@
 mod changes;
+mod formation;
 mod scaling;
 mod simulated;
 
@@ -62,6 +63,10 @@ impl Cluster {
     #[must_use]
     pub fn with(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
         let cluster = Self::launch(primaries, replicas, node);
+        if cluster.nodes.len() > 1 && !simulation::is_on() {
+            cluster.form(primaries);
+        }
+
         cluster.wait_until_settled();
         cluster
     }
@@ -114,11 +119,8 @@ impl Cluster {
         for (index, node) in nodes.iter().enumerate() {
             nodes[..index].iter().for_each(|other| node.meet(other));
         }
-        let cluster = Self { nodes, ids };
-        for replica in primaries..cluster.nodes.len() {
-            cluster.replicate(replica, replica % primaries);
-        }
-        cluster
+
+        Self { nodes, ids }
     }
 
     /// All nodes, in the order in which they were started.
