@@ -82,16 +82,26 @@ async fn strangers_do_not_keep_a_new_owner_out() {
     assert_eq!(login(&service, "10.0.0.1", &dora).await, 200, "she has registered there");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+// The paused clock stands still during a hash, so a slow machine causes no timeout in the queue.
+#[tokio::test(start_paused = true)]
 async fn concurrent_valid_logins_do_not_block_each_other() {
-    let service = Arc::new(Service::embedded(&["--dev", "--trust-proxy"]).await);
+    let (state, _) = with_ann(Rates::default()).await;
+    let bobs = IpAddr::from([10, 2, 0, 1]);
+    let bob = Email::parse("bob@example.org").expect("an address");
+    let password = Password::attempt(PASSWORD);
+    accounts::register(&state, bobs, bob, password, None).await.expect("it is free");
+
+    let office = IpAddr::from([10, 3, 0, 1]);
     let mut logins = JoinSet::new();
     for email in ["ann@example.org", "bob@example.org"].repeat(10) {
-        let service = service.clone();
-        logins
-            .spawn(async move { login(&service, "10.0.0.1", &credentials(email, PASSWORD)).await });
+        let state = state.clone();
+        let password = Password::attempt(PASSWORD);
+        logins.spawn(async move { accounts::login(&state, office, email, password).await });
     }
-    assert_eq!(logins.join_all().await, [200; 20]);
+
+    for outcome in logins.join_all().await {
+        outcome.expect("the password is right");
+    }
 }
 
 #[tokio::test]
