@@ -233,20 +233,21 @@ soak_on_mongodb() {
 }
 
 soak() {
+    # test-servers.sh selects the same packages, so the tests are built once.
+    packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
+
     # These steps are the most likely to find a new fault, so they run first.
     fresh_seeds
+    other_servers
     step "Build the fault lab" cargo build --package fault-lab
     faults 2
     step "The lab has checked each rule" each_lab_rule_is_checked
 
-    # test-servers.sh selects the same packages, so the tests are built once.
-    packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
     heavy_load
     step "The benchmark's tests" cargo test --release --manifest-path $benchmark --target-dir "$target" --locked
     step_with openssl "Each choice of TLS" tls_choices
 
     start_background untimed_checks
-    other_servers
     if has_mongodb; then soak_on_mongodb; else leave_out "The soak of the applications" "it needs MongoDB"; fi
     step "Applications, each alone" applications_alone
     join_background
