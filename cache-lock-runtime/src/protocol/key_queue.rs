@@ -41,9 +41,9 @@ pub(crate) struct KeyQueue {
     /// The latest expiry of any record under a token that this queue has used. It excludes the
     /// tokens of unanswered requests, which the store takes back.
     pub(super) expires_by: Instant,
-    /// The tenure of a lock that was adopted with a ticket. The waiters treat it as another
-    /// process's.
-    pub(super) adopted: Option<Box<Tenure>>,
+    /// The tenures that were adopted with tickets. The waiters treat them as another process's.
+    /// After a loss there may be several, and only the server knows which one holds the lock.
+    pub(super) adopted: Vec<Tenure>,
     /// Used only in the lane of permits, where `phase` is just that of the acquisition.
     pub(super) permits: Permits,
 }
@@ -65,7 +65,7 @@ impl KeyQueue {
             last_seen: None,
             yield_due: Instant::FAR,
             expires_by: Instant::from_nanos(0),
-            adopted: None,
+            adopted: Vec::new(),
             permits: Permits::new(),
         }
     }
@@ -78,7 +78,7 @@ impl KeyQueue {
 
     /// No caller waits or holds the lock, and no request is pending.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(self.phase, Phase::Idle) && self.adopted.is_none() && self.permits.held.is_empty()
+        matches!(self.phase, Phase::Idle) && self.adopted.is_empty() && self.permits.held.is_empty()
     }
 
     /// A request for the lock is queued or in flight.
@@ -106,9 +106,9 @@ impl KeyQueue {
     pub(crate) fn leases(&self) -> impl Iterator<Item = &Arc<Lease>> {
         let held = match &self.phase {
             Phase::Holding(tenure) => Some(tenure),
-            _ => self.adopted.as_deref(),
+            _ => None,
         };
-        held.into_iter().chain(&self.permits.held).flat_map(Tenure::leases)
+        held.into_iter().chain(&self.adopted).chain(&self.permits.held).flat_map(Tenure::leases)
     }
 
     /// A release or a keep is pending.

@@ -5,10 +5,11 @@ use std::{
     task::{Context, Waker},
 };
 
-use cache_lock::{LockError, LockManager, LockTicket, LostReason};
+use cache_lock::{LockError, LockManager, LockTicket, LostReason, ReleaseOutcome};
 use test_support::{Data, RedisServer, eventually, wait_until};
 
 use crate::common::{
+    poll::poll_once,
     simulated::{ms, simulated},
     store::{PATIENT, SHORT_LEASE, TestStore, loss, release},
     waiters::wait_until_idle,
@@ -17,7 +18,9 @@ use crate::common::{
 simulated! {
     alone:
         drain_waits_for_an_adoption,
-        adopt_fails_if_polled_after_the_lease_expires;
+        adopt_fails_if_polled_after_the_lease_expires,
+        second_adoption_does_not_hide_a_loss,
+        parked_adoption_does_not_displace_the_holder;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -145,4 +148,48 @@ async fn drain_waits_for_an_adoption() {
     let ((), interrupted) = tokio::join!(biased; job, locks.drain(ms(10_000)));
 
     assert_eq!(interrupted, 0);
+}
+
+/// Deletes the lock's record, as an eviction would, and has another manager write a new ticket.
+async fn ticket_after_a_loss(server: &RedisServer) -> LockTicket {
+    assert_eq!(server.cli(&["DEL", "job"]), "1");
+    manager_with_ticket(server).await.1
+}
+
+async fn second_adoption_does_not_hide_a_loss() {
+    let server = RedisServer::start();
+    let (locks, ticket) = manager_with_ticket(&server).await;
+    let lost = locks.adopt(&ticket, &PATIENT).await.expect("it is valid");
+
+    let ticket = ticket_after_a_loss(&server).await;
+    let holder = locks.adopt(&ticket, &PATIENT).await.expect("it is valid");
+
+    assert_eq!(lost.release().await.expect("the server runs"), ReleaseOutcome::AlreadyExpired);
+    release(holder).await;
+    assert_eq!(locks.stats().lost, 1);
+    wait_until_idle(&locks).await;
+}
+
+/// The older adoption returns last, so the order of the returns does not show which one is lost.
+async fn parked_adoption_does_not_displace_the_holder() {
+    let server = RedisServer::start();
+    let (locks, old_ticket) = manager_with_ticket(&server).await;
+    // A parked call could not load the script.
+    let guard = locks.adopt(&old_ticket, &PATIENT).await.expect("it is valid");
+    let old_ticket = guard.into_ticket().await.expect("it is held");
+
+    let mut parked = pin!(locks.adopt(&old_ticket, &PATIENT));
+    assert!(poll_once(parked.as_mut()).await.is_none());
+    tokio::time::sleep(ms(20)).await;
+
+    let new_ticket = ticket_after_a_loss(&server).await;
+    let holder = locks.adopt(&new_ticket, &PATIENT).await.expect("it is valid");
+    let lost = parked.await.expect("its response came before the loss");
+
+    release(holder).await;
+    assert_eq!(server.cli(&["EXISTS", "job"]), "0");
+
+    assert_eq!(lost.release().await.expect("the server runs"), ReleaseOutcome::AlreadyExpired);
+    assert_eq!(locks.stats().lost, 1);
+    wait_until_idle(&locks).await;
 }

@@ -11,8 +11,7 @@ use crate::{
 };
 
 impl Machine<'_> {
-    /// Returns the adopter's lease. It replaces any earlier adopted tenure, which must have been
-    /// lost.
+    /// Returns the adopter's lease.
     pub(crate) fn adopt(
         &mut self,
         adopter: &Arc<Waiter>,
@@ -21,10 +20,11 @@ impl Machine<'_> {
         sent_at: Instant,
     ) -> Arc<Lease> {
         let cohort = Cohort::new(sent_at, false, Instant::FAR);
-        let tenure = Tenure::new(token, adopter.settings.expire, fencing_tokens, cohort);
+        let mut tenure = Tenure::new(token, adopter.settings.expire, fencing_tokens, cohort);
 
-        let tenure = self.queue.adopted.insert(Box::new(tenure));
-        tenure.lend(adopter, sent_at, self.env)
+        let lease = tenure.lend(adopter, sent_at, self.env);
+        self.queue.adopted.push(tenure);
+        lease
     }
 
     /// Ends an adopted lease and returns its release, or returns `None` if the lease was not
@@ -34,7 +34,8 @@ impl Machine<'_> {
         lease: &Arc<Lease>,
         in_time: bool,
     ) -> Option<ReleaseRequest> {
-        if !self.queue.adopted.as_mut()?.remove_lease(lease) {
+        let tenure = self.queue.adopted.iter_mut().find(|tenure| tenure.token == lease.owner)?;
+        if !tenure.remove_lease(lease) {
             return None;
         }
 

@@ -97,7 +97,7 @@ impl Machine<'_> {
             Phase::Holding(tenure) => Some(tenure),
             _ => None,
         };
-        let mut held = held.into_iter().chain(self.queue.adopted.as_deref());
+        let mut held = held.into_iter().chain(&self.queue.adopted);
         if held.any(|tenure| tenure.token == token) || self.queue.permits.has(&token) {
             self.effects.verify.push(token);
         }

@@ -311,8 +311,9 @@ impl Machine<'_> {
     /// Handles the response to a release. Returns false if the key has moved on to another token
     /// meanwhile.
     pub(crate) fn on_released(&mut self, token: &OwnerToken) -> bool {
-        if self.queue.adopted.as_ref().is_some_and(|tenure| tenure.token == *token) {
-            self.queue.adopted = None;
+        let adopted = &mut self.queue.adopted;
+        if let Some(position) = adopted.iter().position(|tenure| tenure.token == *token) {
+            adopted.swap_remove(position);
             // The lock came by a ticket, outside this queue, so the waiters get no push for its
             // release.
             self.end_pause();
