@@ -20,6 +20,7 @@ simulated! {
         drain_waits_for_an_adoption,
         adopt_fails_if_polled_after_the_lease_expires,
         second_adoption_does_not_hide_a_loss,
+        forced_release_ends_an_adopter_beside_a_lost_holder,
         parked_adoption_does_not_displace_the_holder;
 }
 
@@ -170,11 +171,26 @@ async fn second_adoption_does_not_hide_a_loss() {
     wait_until_idle(&locks).await;
 }
 
+async fn forced_release_ends_an_adopter_beside_a_lost_holder() {
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    let lost = locks.acquire("job", &PATIENT).await.expect("it is free");
+
+    let ticket = ticket_after_a_loss(&server).await;
+    let adopter = locks.adopt(&ticket, &PATIENT).await.expect("it is valid");
+    locks.force_release("job").await.expect("the server runs").expect("it is held");
+
+    assert!(lost.is_lost());
+    assert!(adopter.is_lost());
+    assert_eq!(locks.stats().lost, 2);
+}
+
 /// The older adoption returns last, so the order of the returns does not show which one is lost.
 async fn parked_adoption_does_not_displace_the_holder() {
     let server = RedisServer::start();
     let (locks, old_ticket) = manager_with_ticket(&server).await;
-    // A parked call could not load the script.
+
+    // This adoption loads the script, since a parked call cannot retry after `NOSCRIPT`.
     let guard = locks.adopt(&old_ticket, &PATIENT).await.expect("it is valid");
     let old_ticket = guard.into_ticket().await.expect("it is held");
 
