@@ -21,7 +21,8 @@ simulated! {
         adopt_fails_if_polled_after_the_lease_expires,
         second_adoption_does_not_hide_a_loss,
         forced_release_ends_an_adopter_beside_a_lost_holder,
-        parked_adoption_does_not_displace_the_holder;
+        parked_adoption_does_not_displace_the_holder,
+        expired_adoption_does_not_displace_the_holder;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -190,10 +191,6 @@ async fn parked_adoption_does_not_displace_the_holder() {
     let server = RedisServer::start();
     let (locks, old_ticket) = manager_with_ticket(&server).await;
 
-    // This adoption loads the script, since a parked call cannot retry after `NOSCRIPT`.
-    let guard = locks.adopt(&old_ticket, &PATIENT).await.expect("it is valid");
-    let old_ticket = guard.into_ticket().await.expect("it is held");
-
     let mut parked = pin!(locks.adopt(&old_ticket, &PATIENT));
     assert!(poll_once(parked.as_mut()).await.is_none());
     tokio::time::sleep(ms(20)).await;
@@ -207,5 +204,23 @@ async fn parked_adoption_does_not_displace_the_holder() {
 
     assert_eq!(lost.release().await.expect("the server runs"), ReleaseOutcome::AlreadyExpired);
     assert_eq!(locks.stats().lost, 1);
+    wait_until_idle(&locks).await;
+}
+
+async fn expired_adoption_does_not_displace_the_holder() {
+    let server = RedisServer::start();
+    let (locks, old_ticket) = manager_with_ticket(&server).await;
+
+    let mut parked = pin!(locks.adopt(&old_ticket, &SHORT_LEASE));
+    assert!(poll_once(parked.as_mut()).await.is_none());
+    eventually("the adopted lease expires", || server.cli(&["EXISTS", "job"]) == "0").await;
+
+    let (_, new_ticket) = manager_with_ticket(&server).await;
+    let holder = locks.adopt(&new_ticket, &PATIENT).await.expect("it is valid");
+    let error = parked.await.expect_err("its lease has expired");
+    assert_eq!(loss(&error), Some(LostReason::Expired), "{error}");
+
+    release(holder).await;
+    assert_eq!(server.cli(&["EXISTS", "job"]), "0");
     wait_until_idle(&locks).await;
 }
