@@ -2,7 +2,7 @@
 //! copies may run at once. Remove the attribute and it oversells.
 //!
 //! It loses a unit if it is killed between its two writes, and a write that arrives late can make the
-//! stock negative. `group_sale.rs` prevents both with a fenced transaction.
+//! stock negative. **Copy `checkout.rs` or `group_sale.rs` instead**, which prevent both.
 //!
 //! `scripts/with-services.sh cargo run --example flash_sale --features mongodb`
 
@@ -24,10 +24,10 @@ struct Shop {
 }
 
 /// Sells one unit, but no more than two to the same buyer.
-#[cache_lock(prefix = "stock", key = "{item}", timeout = "60s", expire = "10s")]
-async fn buy(shop: &Shop, item: &str, buyer: u32) -> Result<bool, Error> {
-    let order = doc! { "item": item, "buyer": buyer };
-    let in_stock = shop.items.find_one(doc! { "_id": item, "stock": { "$gt": 0 } }).await?;
+#[cache_lock(prefix = "stock", key = "{item}", timeout = "60s", expire = "10s", on_drop = "finish")]
+async fn buy(shop: Shop, item: String, buyer: u32) -> Result<bool, Error> {
+    let order = doc! { "item": &item, "buyer": buyer };
+    let in_stock = shop.items.find_one(doc! { "_id": &item, "stock": { "$gt": 0 } }).await?;
     if in_stock.is_none() || shop.orders.count_documents(order.clone()).await? >= 2 {
         return Ok(false);
     }
@@ -57,14 +57,14 @@ async fn main() -> Result<(), Error> {
     let mut buyers = JoinSet::new();
     for buyer in 0..25 {
         for _ in 0..3 {
-            let shop = shop.clone();
-            buyers.spawn(async move { buy(&shop, "phone", buyer).await });
+            buyers.spawn(buy(shop.clone(), "phone".to_owned(), buyer));
         }
     }
 
+    // An exit at the first error could stop another purchase between its writes.
     let mut sold = 0;
-    while let Some(bought) = buyers.join_next().await {
-        sold += u32::from(bought??);
+    for bought in buyers.join_all().await {
+        sold += u32::from(bought?);
     }
 
     let item = shop.items.find_one(phone).await?.ok_or("no such item")?;

@@ -39,8 +39,8 @@ async fn sell(
     let ids: Vec<_> = buyers.iter().map(|buyer| format!("{item}/{buyer}")).collect();
 
     lock.transaction(&db, async |session| {
-        // This write raises the fence, so it guards the whole transaction.
-        let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
+        // This raises the fence, so it guards the whole transaction.
+        let found = items.session(session).find_for_update(which.clone()).await?;
         let Some(found) = found else { return Ok(vec![Sale::UnknownItem; ids.len()]) };
 
         let mut stock = match found.get("stock") {

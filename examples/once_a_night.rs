@@ -18,9 +18,9 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// The lease survives a stall of Redis of 45 s.
 const LOCK: LockOptions = LockOptions::new().timeout(HOUR).expire(Duration::from_secs(70));
 
-/// The recorded result outlasts the night's last timer. If the importing process fails or dies, a
-/// waiting process takes over.
-const ONCE: SingleFlight<Recorded> = SingleFlight::new().lock(LOCK).record(HOUR.saturating_mul(20));
+/// The recorded result outlasts the last call for its night, even one at a restart a day later. If
+/// the importing process fails or dies, a waiting process takes over.
+const ONCE: SingleFlight<Recorded> = SingleFlight::new().lock(LOCK).record(HOUR.saturating_mul(48));
 
 /// Returns the number of rows that this process or another one has imported for `night`.
 pub(crate) async fn once<E>(
@@ -33,10 +33,15 @@ pub(crate) async fn once<E>(
 
 #[tokio::main]
 async fn main() -> Result<(), SingleFlightError<LockError>> {
+    let url = env::var("REDIS_URL");
+    if url.is_err() {
+        eprintln!("REDIS_URL is not set, so the locks are in memory, and each copy runs the job");
+    }
+
     let store = MemoryStore::new();
     for process in ["first", "second", "third"] {
-        let locks = match env::var("REDIS_URL") {
-            Ok(url) => LockManager::connect(&url).await?,
+        let locks = match &url {
+            Ok(url) => LockManager::connect(url).await?,
             Err(_) => LockManager::builder().in_memory(store.clone())?,
         };
 

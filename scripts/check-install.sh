@@ -12,9 +12,9 @@ trap 'rm -rf "$outside"' EXIT
 ln -s "$root" "$outside/cache-lock"
 cargo new --quiet --vcs none "$outside/shop"
 sed -n '/^\[dependencies\]$/,/^```$/{/ = /p;}' README.md >>"$outside/shop/Cargo.toml"
-cp examples/flash_sale.rs "$outside/shop/src/main.rs"
+cp examples/checkout.rs "$outside/shop/src/main.rs"
 mkdir "$outside/shop/examples"
-cp examples/group_sale.rs "$outside/shop/examples"
+cp examples/{flash,group}_sale.rs "$outside/shop/examples"
 # The same lock file lets cargo reuse most dependencies that it has already checked.
 cp Cargo.lock "$outside/shop"
 

@@ -1,22 +1,41 @@
-//! Copies `examples/flash_sale.rs` without its attribute, and `examples/group_sale.rs` for a test
-//! that calls its private function.
+//! Copies the examples for the tests that call their private functions, and makes controls that
+//! have no lock.
 
 use std::{env, fs, io, path::Path};
 
 fn main() -> io::Result<()> {
-    copy("flash_sale.rs", "unlocked.rs", |line| !line.starts_with("#[cache_lock("))?;
-    copy("group_sale.rs", "group_sale.rs", |_| true)
+    write("unlocked.rs", &unlocked(&read("flash_sale.rs")?))?;
+    write("group_sale.rs", &read("group_sale.rs")?)?;
+
+    let checkout = read("checkout.rs")?;
+    write("checkout.rs", &checkout)?;
+    write("checkout_control.rs", &unfenced(&unlocked(&checkout)))
 }
 
-fn copy(example: &str, name: &str, is_kept: fn(&str) -> bool) -> io::Result<()> {
+fn read(example: &str) -> io::Result<String> {
     let path = format!("../../examples/{example}");
     println!("cargo::rerun-if-changed={path}");
 
     // `include!` does not accept the `//!` lines.
     let source = fs::read_to_string(path)?;
-    let lines = source.split_inclusive('\n').filter(|line| !line.starts_with("//!"));
-    let program: String = lines.filter(|line| is_kept(line)).collect();
+    Ok(source.split_inclusive('\n').filter(|line| !line.starts_with("//!")).collect())
+}
 
+fn unlocked(source: &str) -> String {
+    let (before, rest) = source.split_once("#[cache_lock(").expect("it has the attribute");
+    let (_, after) = rest.split_once(")]").expect("the attribute ends");
+
+    [before, after.trim_start()].concat()
+}
+
+fn unfenced(checkout: &str) -> String {
+    checkout
+        .replace("lock.fenced(&shop.items)", "&shop.items")
+        .replace("find_for_update", "find_one")
+        .replace("sale).await?", "sale).await?.matched_count == 1")
+}
+
+fn write(name: &str, program: &str) -> io::Result<()> {
     let directory = env::var_os("OUT_DIR").expect("cargo sets OUT_DIR");
     fs::write(Path::new(&directory).join(name), program)
 }

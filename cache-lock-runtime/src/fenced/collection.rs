@@ -41,8 +41,7 @@ impl LockGuard {
 /// /// Sells one item. Returns `false` if none is left.
 /// async fn sell(lock: &LockGuard, items: &Collection<Item>) -> Result<bool, FenceError> {
 ///     let items = lock.fenced(items);
-///     // The first write raises the fence. From here on, older holders are rejected.
-///     let Some(item) = items.find_one_and_update(doc! { "_id": 7 }, doc! {}).await? else {
+///     let Some(item) = items.find_for_update(doc! { "_id": 7 }).await? else {
 ///         return Ok(false);
 ///     };
 ///     if item.stock < 1.0 {
@@ -53,8 +52,8 @@ impl LockGuard {
 /// ```
 ///
 /// # Rules
-/// - **Base decisions on what [`find_one_and_update`](Self::find_one_and_update) returns**, not on
-///   an earlier read. An older holder may write after that read.
+/// - **Base decisions on what [`find_for_update`](Self::find_for_update) returns**, not on a plain
+///   read. An older holder may write after that read.
 /// - **Begin with a write by `_id` alone.** Outside a transaction, a write that matches nothing
 ///   leaves the fence as it is, so an older holder can still write after it.
 /// - **A filter with conditions needs an equality on `_id`**, at its top or inside `$and`. With
@@ -131,11 +130,25 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         self.writer(Some(session))
     }
 
+    /// Reads a document and raises its fence, so that older holders can no longer write it.
+    ///
+    /// Call it first after acquiring the lock, with only the `_id` in the filter. It is a write:
+    /// [`find_one_and_update`](Self::find_one_and_update) with an empty update.
+    ///
+    /// # Errors
+    /// The [collection's errors](Self#errors).
+    ///
+    /// # Cancel safety
+    /// It changes only the fence, so it is safe to cancel and to repeat.
+    pub async fn find_for_update(&self, filter: Document) -> Result<Option<T>, FenceError>
+    where
+        T: DeserializeOwned,
+    {
+        self.writer(None).find_for_update(filter).await
+    }
+
     /// Updates a document and returns the updated document. The driver's method returns the old
     /// one.
-    ///
-    /// Use it as the first write after acquiring the lock. The update `doc! {}` only raises the
-    /// fence.
     ///
     /// # Errors
     /// The [collection's errors](Self#errors), and [`FenceError::Unfenceable`] as for

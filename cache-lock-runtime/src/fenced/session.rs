@@ -41,7 +41,7 @@ const DUPLICATE_KEY: i32 = 11000;
 /// | requests of | the holder's first write of the document | a later one |
 /// |---|---|---|
 /// | `update_one` that changes a field, and `delete_one` | 1 | 1 |
-/// | `update_one` that changes nothing, and `find_one_and_update` | 1 | 3 |
+/// | `update_one` that changes nothing, `find_for_update` and `find_one_and_update` | 1 | 3 |
 /// | `insert_one` | 2 | 3 |
 /// | a write whose other conditions do not match | 2 | 3 |
 ///
@@ -89,6 +89,18 @@ enum Stage {
 }
 
 impl<T: Send + Sync> FencedSession<'_, T> {
+    /// Reads a document and raises its fence. In a transaction, this guards all other writes,
+    /// provided that the document exists.
+    ///
+    /// # Errors
+    /// See the [session](Self#errors).
+    pub async fn find_for_update(&mut self, filter: Document) -> Result<Option<T>, FenceError>
+    where
+        T: DeserializeOwned,
+    {
+        self.find_one_and_update(filter, Document::new()).await
+    }
+
     /// Updates a document and returns the updated document.
     ///
     /// # Errors

@@ -77,11 +77,12 @@ async fn stale_holder_sells_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_of_both_examples_may_be_an_int64_or_a_double() {
+async fn stock_of_each_example_may_be_an_int64_or_a_double() {
     let Some((redis, mongo)) = servers() else { return };
     let client = Client::with_uri_str(mongo.uri()).await.expect("the URI is valid");
     let examples = [
         (PROGRAM, "group_sale", Bson::from(7)),
+        (env!("CARGO_BIN_EXE_checkout-sale"), "checkout", Bson::from("phone")),
         (env!("CARGO_BIN_EXE_flash-sale-locked"), "flash_sale", Bson::from("phone")),
     ];
 

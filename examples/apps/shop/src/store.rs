@@ -151,7 +151,7 @@ impl LockedItem<'_> {
     pub(crate) async fn take_over(&mut self) -> Result<Option<i64>, FenceError> {
         let items = self.lock.fenced(&self.store.items);
         let mut items = items.session(self.session.begin_write());
-        let found = items.find_one_and_update(by_id(self.item), doc! {}).await;
+        let found = items.find_for_update(by_id(self.item)).await;
         self.session.end_write();
 
         let Some(Item { stock, outbox }) = found? else { return Ok(None) };

@@ -57,7 +57,7 @@ async fn stale_holder_writes_nothing() {
         let which = || doc! { "_id": ITEM.id };
 
         assert!(late.update_one(which(), set(2)).await.expect("the holder is the first"));
-        let seen = items_of_newer.find_one_and_update(which(), doc! {}).await;
+        let seen = items_of_newer.find_for_update(which()).await;
         assert_eq!(seen.expect("the holder is newer"), Some(Item { stock: 2, ..ITEM }));
 
         assert_stale(late.find_one_and_update(which(), set(9)).await, &older);
@@ -155,8 +155,7 @@ async fn document_without_a_fence_accepts_any_holder() {
             [doc! { "_id": 1 }, doc! { "_id": 2, "fence": null }, doc! { "_id": 3, "fence": 0 }];
         items.insert_many(documents).await.expect("the server replies");
         for id in 1..=3 {
-            let raised =
-                newer.fenced(&items).find_one_and_update(doc! { "_id": id }, doc! {}).await;
+            let raised = newer.fenced(&items).find_for_update(doc! { "_id": id }).await;
             let raised = raised.expect("the holder is not stale").expect("the document exists");
             assert_eq!(raised.get_i64("fence").ok(), Some(newer.token().as_i64()));
             assert_stale(older.fenced(&items).update_one(doc! { "_id": id }, set(9)).await, &older);
@@ -350,9 +349,8 @@ impl From<FenceError> for SaleError {
 async fn sell(items: &Collection<Item>, id: i32) -> Result<bool, SaleError> {
     let items = lock.fenced(items);
 
-    // The first write raises the fence and returns the current document. From here on, all older
-    // holders are rejected.
-    let item = items.find_one_and_update(doc! { "_id": id }, doc! {}).await?;
+    // From here on, all older holders are rejected.
+    let item = items.find_for_update(doc! { "_id": id }).await?;
     let Some(item) = item.filter(|item| item.stock > 0) else { return Ok(false) };
 
     // `FenceError::Stale` if a newer holder has written meanwhile.

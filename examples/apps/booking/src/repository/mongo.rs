@@ -243,7 +243,7 @@ impl Repository for MongoRepository {
 
     async fn claim_slot(&self, lock: &LockGuard, id: SlotId) -> Result<Option<Slot>> {
         let slots = lock.fenced(&self.slots);
-        let claimed = slots.find_one_and_update(doc! { "_id": id.to_string() }, doc! {});
+        let claimed = slots.find_for_update(doc! { "_id": id.to_string() });
         within(claimed).await?.map(Slot::try_from).transpose()
     }
 

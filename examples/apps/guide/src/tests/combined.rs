@@ -31,7 +31,7 @@ async fn sell(
     let which = doc! { "_id": item };
 
     lock.transaction(&db, async |session| {
-        let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
+        let found = items.session(session).find_for_update(which.clone()).await?;
         let stock = found.map_or(0, |item| item.stock);
 
         // One batch holds a whole group, so no cursor stays open.

@@ -22,8 +22,8 @@ pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, 
     let which = doc! { "_id": item };
 
     lock.transaction(&db, async |session| {
-        // This write changes only the fence. From here on, all older holders are rejected.
-        let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
+        // From here on, all older holders are rejected.
+        let found = items.session(session).find_for_update(which.clone()).await?;
         if orders.find_one(doc! { "_id": &order }).session(&mut *session).await?.is_some() {
             return Ok(true);
         }

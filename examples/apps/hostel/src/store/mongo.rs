@@ -107,24 +107,24 @@ impl Store for MongoStore {
 
     async fn claim_room(&self, lock: &LockGuard, number: u32) -> Result<Option<Room>> {
         let rooms = lock.fenced(&self.rooms);
-        Ok(rooms.find_one_and_update(room_number(number), doc! {}).await?)
+        Ok(rooms.find_for_update(room_number(number)).await?)
     }
 
     async fn claim_student(&self, lock: &LockGuard, id: &str) -> Result<Option<Student>> {
         let students = lock.fenced(&self.students);
-        Ok(students.find_one_and_update(doc! { "_id": id }, doc! {}).await?)
+        Ok(students.find_for_update(doc! { "_id": id }).await?)
     }
 
     async fn confirm_student(&self, lock: &LockGuard, id: &str) -> Result<Option<Student>> {
         // Use a no-op write rather than a read, since a deposed primary may still serve a read with
         // a stale document.
         let students = lock.fenced(&self.students);
-        Ok(students.find_one_and_update(claimed(lock, id), doc! {}).await?)
+        Ok(students.find_for_update(claimed(lock, id)).await?)
     }
 
     async fn claim_payment(&self, lock: &LockGuard, key: &str) -> Result<Option<Payment>> {
         let payments = lock.fenced(&self.payments);
-        Ok(payments.find_one_and_update(doc! { "_id": key }, doc! {}).await?)
+        Ok(payments.find_for_update(doc! { "_id": key }).await?)
     }
 
     async fn add_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {

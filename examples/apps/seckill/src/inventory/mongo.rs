@@ -79,7 +79,7 @@ impl Inventory for MongoInventory {
 
     async fn claim(&self, lock: &LockGuard, id: &str) -> Result<Item> {
         let items = lock.fenced(&self.items);
-        let item = items.find_one_and_update(doc! { "_id": id }, doc! {}).await?;
+        let item = items.find_for_update(doc! { "_id": id }).await?;
         item.ok_or_else(|| InventoryError::UnknownItem(id.to_owned()))
     }
 
