@@ -1,4 +1,5 @@
 mod denied;
+mod remedies;
 
 use std::{any::Any, collections::BTreeSet, thread};
 

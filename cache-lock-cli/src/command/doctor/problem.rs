@@ -111,9 +111,37 @@ pub(super) enum Problem {
     FleetRights,
 }
 
+/// The last steps of each remedy that has these words. A setting that a replica lacks is gone after
+/// a failover, and one that is not saved is gone after a restart.
+const LAST_STEPS: [(&str, &str); 3] = [
+    (
+        "CONFIG SET",
+        "Then save the setting with `CONFIG REWRITE`, or wherever you configure the server. Do the same on each replica.",
+    ),
+    (
+        "ACL SETUSER",
+        "Then save the rules with `CONFIG REWRITE`, or with ACL SAVE if there is an ACL file. Do the same on each server that has this user.",
+    ),
+    (
+        "move the locks",
+        "Before a move, stop all processes, since locks on different servers do not exclude each other.",
+    ),
+];
+
 impl Problem {
-    /// Returns the severity and the advice.
-    pub(super) fn row(self) -> (Severity, &'static str) {
+    pub(super) fn severity(self) -> Severity {
+        self.row().0
+    }
+
+    /// The steps of the remedy in a safe order, and their effect on the server's other clients.
+    pub(super) fn advice(self) -> String {
+        let (_, remedy) = self.row();
+        let last_steps = LAST_STEPS.iter().filter(|(words, _)| remedy.contains(words));
+
+        last_steps.fold(remedy.to_owned(), |advice, (_, step)| format!("{advice} {step}"))
+    }
+
+    fn row(self) -> (Severity, &'static str) {
         use Severity::{Error, Hint, Warning};
 
         match self {
@@ -125,7 +153,7 @@ impl Problem {
             Self::Cluster => (Warning, "Inspect the cluster with `redis-cli --cluster check`."),
             Self::UnreachablePrimary => (
                 Error,
-                "Start the node, or have it announce an address that clients can reach (`cluster-announce-ip`, `cluster-announce-port`). Until then, no lock in its slots can be acquired.",
+                "Start the node, or have it announce an address that all clients and nodes can reach (`cluster-announce-ip`, `cluster-announce-port`). Until then, no lock in its slots can be acquired.",
             ),
             Self::SilentNode => (
                 Warning,
@@ -139,15 +167,15 @@ impl Problem {
             }
             Self::QuorumClocks => (
                 Error,
-                "Synchronize the clocks with NTP. Otherwise fencing tokens can fall after a restart without data.",
+                "Synchronize the clocks with NTP, gradually or while no lock is held, since a step forward makes all keys expire early. Otherwise fencing tokens can fall after a restart without data.",
             ),
             Self::QuorumReplicas => (
                 Error,
-                "Remove the replicas: after a failover, a new process would trust a server that lacks votes.",
+                "After a failover, a new process would trust a server that lacks votes. If other data needs the replicas, move the locks to servers without any. Otherwise remove the replicas.",
             ),
             Self::RestartWait => (
                 Warning,
-                "Remove `restart_wait=0`, unless every server has `appendonly yes` and `appendfsync always`.",
+                "Unless every server already syncs each write to disk, replace the 0 in `restart_wait=0` with your longest `expire`, in all processes. A server then takes no part for that long after each start.",
             ),
             Self::ReadOnly => {
                 (Error, "Connect to the primary, or through the sentinels: `redis-sentinel://..`.")
@@ -156,14 +184,17 @@ impl Problem {
                 Error,
                 "Fix the reported error, or wait if it is temporary. Until then, no lock can be acquired.",
             ),
-            Self::Rights => (Error, "Give the user these ACL rules."),
+            Self::Rights => {
+                (Error, "Add these rules at the prompt of redis-cli: `ACL SETUSER <user> <rules>`.")
+            }
             Self::Eviction => (
                 Error,
-                "Set `maxmemory-policy noeviction`, or move the locks to a dedicated server.",
+                "If the server is also a cache, move the locks to another one, since a full server that cannot evict refuses the writes of all clients. Otherwise run `CONFIG SET maxmemory-policy noeviction`.",
             ),
-            Self::Evicted => {
-                (Error, "Fence all writes, and add memory or move the locks to another server.")
-            }
+            Self::Evicted => (
+                Error,
+                "Fence all writes, and add memory or move the locks to another server. The count stays until the server restarts.",
+            ),
             Self::NoExpiry => (
                 Error,
                 "Inspect each lock with `cache-lock show`. If nothing holds it, run `cache-lock release --force`.",
@@ -173,27 +204,34 @@ impl Problem {
             }
             Self::SentinelsDisagree => (
                 Error,
-                "Unless a failover is in progress, correct their `sentinel monitor`. Until then, two processes may hold the same lock.",
+                "Unless a failover is in progress, stop all clients, choose the primary whose data you keep, and correct `sentinel monitor` on the other sentinels. Until then, two processes may hold the same lock.",
             ),
             Self::UnconfirmedSentinels => (
                 Warning,
-                "Give the sentinels' user the ACL rule `+sentinel|ckquorum`, or name all sentinels in the URL.",
+                "Name all sentinels in the URL, or give their user the ACL rule `+sentinel|ckquorum` on each of them.",
             ),
             Self::SaveFailed => {
                 (Error, "Check the server's log and disk. The server may refuse all writes.")
             }
             Self::Polling => (
                 Warning,
-                "Give the user the ACL rules for channels and waiting lists in docs/redis/acl.md, and avoid proxies that only speak RESP2.",
+                "Avoid proxies that only speak RESP2. If the user lacks rules, add them at the prompt of redis-cli: `ACL SETUSER <user> &cl2:* +publish +subscribe +zadd +zscore +zrange +zrem +zcard`.",
             ),
-            Self::MemoryFull => {
-                (Warning, "Raise `maxmemory`, or remove data: a full server refuses new locks.")
-            }
-            Self::Persistence => (Warning, "Set `appendonly yes`, or fence all writes."),
-            Self::Fsync => (Warning, "Set `appendfsync everysec` or `always`."),
+            Self::MemoryFull => (
+                Warning,
+                "A full server refuses new locks. Remove data that you do not need, or if the machine has memory to spare, raise the limit: `CONFIG SET maxmemory <bytes>`.",
+            ),
+            Self::Persistence => (
+                Warning,
+                "Do not just edit the configuration file: the next restart would empty the server. Run `CONFIG SET appendonly yes`, which sends the writes of all clients to disk. Wait until `INFO persistence` shows `aof_rewrite_scheduled:0`, `aof_rewrite_in_progress:0` and `aof_last_bgrewrite_status:ok`.",
+            ),
+            Self::Fsync => (
+                Warning,
+                "Run `CONFIG SET appendfsync everysec`. A slow disk can then delay the writes of all clients.",
+            ),
             Self::MinReplicas => (
                 Warning,
-                "Set `min-replicas-to-write 1`, so that an isolated primary grants no locks.",
+                "If the primary has only one replica, add a second first, or nothing could be written after a failover. With two or more, run `CONFIG SET min-replicas-to-write 1`. A primary without a replica then refuses the writes of all clients.",
             ),
             Self::ReplicaLag => (
                 Warning,
@@ -205,11 +243,11 @@ impl Problem {
             Self::SilentSentinel => (Warning, "Start the sentinel, or remove it from the URL."),
             Self::NoReplica => (
                 Warning,
-                "Start or add a replica whose `replica-priority` is not 0: the sentinels have no server to fail over to.",
+                "Start or add a replica whose `replica-priority` is not 0: the sentinels have no server to fail over to. Add only an empty server, since a new replica discards its data.",
             ),
             Self::Clock => (
                 Warning,
-                "Synchronize the clocks with NTP. Fencing tokens keep increasing after a failover only if the clocks agree.",
+                "Synchronize the clocks with NTP, gradually or while no lock is held, since a step forward makes all keys expire early. Fencing tokens keep increasing after a failover only if the clocks agree.",
             ),
             Self::SlowCommands => (
                 Warning,
@@ -217,26 +255,32 @@ impl Problem {
             ),
             Self::BusyReply => (
                 Warning,
-                "Set `busy-reply-threshold 5000` (`lua-time-limit` before version 7), so that a script that hangs can be killed.",
+                "Run `CONFIG SET lua-time-limit 5000`, so that a script that hangs can be killed. Once any script has run for 5 s, the other clients get BUSY instead of waiting.",
             ),
-            Self::Connections => {
-                (Warning, "Raise `maxclients`, or use one manager for each process.")
-            }
-            Self::Rejected => {
-                (Warning, "Raise `maxclients`, and look for clients that leak connections.")
-            }
+            Self::Connections => (
+                Warning,
+                "Use one manager for each process, or raise the limit for all clients: `CONFIG SET maxclients <number>`.",
+            ),
+            Self::Rejected => (
+                Warning,
+                "The count stays until the server restarts. Look for clients that leak connections, and raise the limit for all clients: `CONFIG SET maxclients <number>`.",
+            ),
             Self::NoMaxmemory => (
                 Hint,
-                "Set `maxmemory`, so that a full server refuses writes and is not killed by the system.",
+                "Run `CONFIG SET maxmemory-policy noeviction` first, or a limit would evict held locks, and then `CONFIG SET maxmemory <bytes>`, well above the memory in use. A full server then refuses the writes of all clients, instead of being killed by the system.",
             ),
             Self::FsyncDelay => (
                 Hint,
-                "Set `appendfsync always` if that is unacceptable. It makes each lock slower.",
+                "If that is unacceptable, run `CONFIG SET appendfsync always`. It slows down each lock, and the writes of all other clients.",
             ),
-            Self::SubscriberCount => (Hint, "Give the user the ACL rule `+pubsub|numsub`."),
-            Self::FleetRights => {
-                (Hint, "If your program uses `fleet`, give the user these ACL rules.")
-            }
+            Self::SubscriberCount => (
+                Hint,
+                "Add this rule at the prompt of redis-cli: `ACL SETUSER <user> +pubsub|numsub`.",
+            ),
+            Self::FleetRights => (
+                Hint,
+                "If your program uses `fleet`, add these rules: `ACL SETUSER <user> <rules>`.",
+            ),
         }
     }
 

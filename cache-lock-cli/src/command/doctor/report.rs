@@ -35,7 +35,7 @@ struct Finding {
     problem: String,
     /// The evidence for the problem.
     fact: Fact,
-    advice: &'static str,
+    advice: String,
 }
 
 /// A check that could not be run.
@@ -83,12 +83,12 @@ impl Report {
             return;
         }
 
-        let (severity, advice) = problem.row();
+        let severity = problem.severity();
         let finding = Finding {
             severity,
             problem: problem.name(),
             fact: self.about_node(fact.into()),
-            advice,
+            advice: problem.advice(),
         };
 
         // Findings are sorted by severity, the worst first.
