@@ -25,7 +25,12 @@ async fn reserve(rooms: &Rooms, room: u32, student: &str) -> Result<String, Lock
 async fn main() -> Result<(), LockError> {
     let locks = match env::var("REDIS_URL") {
         Ok(url) => LockManager::connect(&url).await?,
-        Err(_) => LockManager::in_memory(),
+        Err(_) => {
+            eprintln!(
+                "REDIS_URL is not set, so the locks are in memory and exclude no other process"
+            );
+            LockManager::in_memory()
+        }
     };
     locks.install()?;
 

@@ -48,7 +48,8 @@
 //! to repeat.
 //!
 //! A write that is already on its way can still arrive after those of the next holder. To let your
-//! database refuse it, add `bind = lock`, and send `lock.token()` with each write.
+//! database refuse it, add `bind = lock`, raise the row's fence to `lock.token()` before you read,
+//! and check it in each write, as [`FencingToken`] shows.
 //!
 //! # Where to go next
 //!
@@ -64,7 +65,7 @@
 //! | call a locked function from a body that holds its key | `reentrant` |
 //! | serve callers in the order of their arrival across processes | `fair` |
 //! | hold several locks at once | `keys`, [`LockManager::acquire_all`] |
-//! | run a job on one process, or elect a leader | `skip_if_locked`, [`LockManager::lead`] |
+//! | run a job on one process, or elect a leader | `skip_if_locked` with `hold_at_least`, [`LockManager::lead`] |
 //! | compute a value once for many callers | [`LockManager::single_flight`] |
 //! | lock without an async runtime | [`LockManager::blocking`] |
 //! | keep locks apart from other keys | [`LockManagerBuilder::namespace`] |

@@ -12,6 +12,7 @@ mod kind;
 mod on_drop;
 mod parse;
 mod table;
+mod unknown;
 mod uses;
 mod values;
 

@@ -64,9 +64,11 @@ fn check_input(input: &FnArg, is_shared: bool, items: &str, key: &[Part], errors
     let Some(other) = names.iter().find(|name| !is_in_key(name)) else { return };
 
     let choices = match input {
-        FnArg::Receiver(_) => "mark `self` with `#[lock_shared]`, and add any field that differs between callers to the key".to_owned(),
+        FnArg::Receiver(_) => format!(
+            "move any field that differs between callers into the elements of `{items}`, and mark `self` with `#[lock_shared]`"
+        ),
         FnArg::Typed(_) => format!(
-            "put `{other}` into the key, move it into the elements of `{items}`, or mark it `#[lock_shared]` if any caller's value will do"
+            "move `{other}` into the elements of `{items}`, or mark it `#[lock_shared]` if any caller's value will do"
         ),
     };
     let message = format!("a group runs with the `{other}` of only one of its callers; {choices}");

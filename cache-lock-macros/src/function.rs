@@ -228,6 +228,10 @@ impl Function {
             || signature::has_attribute(&self.item, "main")
     }
 
+    pub(crate) fn name(&self) -> &Ident {
+        &self.item.sig.ident
+    }
+
     /// Returns the function with `statements` as its body, or as its boxed block.
     pub(crate) fn with_body(mut self, statements: TokenStream) -> TokenStream {
         boxed::put(&mut self.item, vec![Stmt::Expr(syn::Expr::Verbatim(statements), None)]);

@@ -4,6 +4,7 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Expr, ItemFn, Stmt, parse_quote};
 
+mod advice;
 mod args;
 mod boxed;
 mod combine;

@@ -1,14 +1,16 @@
 //! Finds mistakes that rustc accepts, or reports without a helpful message.
 
-use proc_macro2::Ident;
+use proc_macro2::{Ident, Span};
+use quote::ToTokens as _;
 use syn::{Expr, Path, Type, ext::IdentExt as _, spanned::Spanned as _};
 
 use crate::{
+    advice::{CHOOSE_KEY, NEW_KEY},
     args::{Args, Prefix, Template, Time},
     errors::Errors,
     function::Function,
     key::{self, FieldPath, Segment},
-    types::id_rank,
+    scope, types,
 };
 
 mod guard;
@@ -32,8 +34,9 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
         }
     }
 
-    if let Some(with) = &args.with {
-        check_manager(with, function, errors);
+    match &args.with {
+        Some(with) => check_manager(with, function, errors),
+        None => check_late_install(function, errors),
     }
     if let Some(bind) = &args.bind {
         guard::check(bind, args, &function.body, errors);
@@ -71,21 +74,20 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
         return;
     }
 
-    let rank = |name: &&Ident| {
+    let is_id = |name: &Ident| {
         let text = name.to_string();
         match function.likely_type_of(name) {
-            _ if text.starts_with('_') => None,
-            Some(ty) => id_rank(ty),
+            _ if text.starts_with('_') => false,
+            Some(ty) => types::is_id(ty),
             // The type of a struct's field is not visible.
-            None => (text == "id" || text.ends_with("_id")).then_some(0),
+            None => text == "id" || text.ends_with("_id"),
         }
     };
-    if let Some(name) = function.parameters().filter(|name| rank(name).is_some()).min_by_key(rank) {
+    if function.parameters().any(is_id) {
         errors.warn(
-            name.span(),
+            function.name().span(),
             format!(
-                "the lock is the same for every `{name}`; add `key = \"{{{}}}\"`, or `key = \"\"` if that is intended",
-                name.unraw()
+                "all calls share one lock; write `key = \"\"` to keep that. Otherwise add a key: {CHOOSE_KEY}. {NEW_KEY}"
             ),
         );
     }
@@ -108,7 +110,7 @@ fn check_missing_braces(template: &Template, function: &Function, errors: &mut E
         errors.warn(
             template.span,
             format!(
-                "the key {text:?} is the same in every call; write `key = \"{{{path}}}\"` for the value of `{path}`"
+                "the key {text:?} has no braces, so all calls share one lock; add `#[allow(deprecated)]` to keep that. Otherwise use a placeholder: {CHOOSE_KEY}. {NEW_KEY}"
             ),
         );
     }
@@ -162,6 +164,22 @@ fn check_manager(with: &Expr, function: &Function, errors: &mut Errors) {
         errors.warn(
             with.span(),
             "each call would create a `LockManager` with its own connections or memory; create the manager when the program starts, and pass it here, as in `with = self.locks`",
+        );
+    }
+}
+
+/// Warns about a locked `main` that installs the manager which its own lock needs.
+fn check_late_install(function: &Function, errors: &mut Errors) {
+    if function.name() != "main" || function.receiver.is_some() {
+        return;
+    }
+
+    let install = Ident::new("install", Span::call_site());
+    let body = function.body.iter().flat_map(|statement| statement.to_token_stream()).collect();
+    if scope::mentions(body, &install) {
+        errors.warn(
+            function.name().span(),
+            "the lock is acquired before the body of `main` can install a manager; move the attribute and the work to a function that `main` calls after `install`",
         );
     }
 }

@@ -9,7 +9,6 @@ use crate::{
     errors::Errors,
     function::Function,
     key::{self, FieldPath, Segment},
-    suggest,
 };
 
 /// A resolved segment of the key.
@@ -106,16 +105,10 @@ fn root(path: &FieldPath, template: Span, function: &Function) -> Result<Ident, 
         return Ok(Ident::new(root, template.resolved_at(Span::mixed_site())));
     }
 
-    let names: Vec<_> = function.parameters().map(|name| name.unraw().to_string()).collect();
-    let names = || names.iter().map(String::as_str);
-    let help = match (suggest::nearest(root, names()), names().count()) {
-        (Some(meant), _) => format!("did you mean `{meant}`?"),
-        (None, 0) if function.receiver.is_some() => {
-            format!("for a field of `self` write `{{self.{path}}}`")
-        }
-        (None, 0) => "this function has no parameters".to_owned(),
-        (None, 1) => format!("the only parameter is {}", suggest::list(names())),
-        (None, _) => format!("the parameters are {}", suggest::list(names())),
+    // A similar name may be another value, as `seats` is beside `seat`, so none is suggested.
+    let help = match function.receiver {
+        Some(_) => format!("for a field of `self` write `{{self.{path}}}`"),
+        None => "check its spelling, or pass that value as a parameter".to_owned(),
     };
     Err(format!("no parameter named `{root}` in this function; {help}"))
 }

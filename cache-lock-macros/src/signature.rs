@@ -12,6 +12,7 @@ use syn::{
 };
 
 use crate::{
+    advice::CHOOSE_KEY,
     args::{Args, OnLostArg},
     boxed::Boxed,
     errors::Errors,
@@ -166,7 +167,7 @@ fn check_duplicate(item: &ItemFn, errors: &mut Errors) {
     for attr in item.attrs.iter().filter(|attr| is_cache_lock(attr)) {
         errors.on(
             attr.path(),
-            "duplicate `#[cache_lock]`; remove this attribute, and write `keys = [a, b]` in the other one for several locks",
+            "duplicate `#[cache_lock]`; if the prefixes differ, move this attribute and the body to a function that this one calls; if they are the same, list both values in one attribute, as in `keys = [a, b]`",
         );
     }
 }
@@ -208,26 +209,22 @@ fn check_qualifiers(item: &ItemFn, errors: &mut Errors) {
 /// Reports a generic function without a key, since all its instantiations would share a lock.
 fn check_generics(item: &ItemFn, errors: &mut Errors) {
     let generic = item.sig.generics.params.iter().find_map(|param| match param {
-        GenericParam::Type(param) => Some((param.ident.to_token_stream(), "..".to_owned())),
-        GenericParam::Const(param) => {
-            Some((param.ident.to_token_stream(), param.ident.unraw().to_string()))
-        }
+        GenericParam::Type(param) => Some(param.ident.to_token_stream()),
+        GenericParam::Const(param) => Some(param.ident.to_token_stream()),
         GenericParam::Lifetime(_) => None,
     });
     let generic = generic.or_else(|| {
         item.sig.inputs.iter().find_map(|input| match input {
-            FnArg::Typed(typed) => {
-                impl_trait(&typed.ty).map(|ty| (ty.to_token_stream(), "..".to_owned()))
-            }
+            FnArg::Typed(typed) => impl_trait(&typed.ty).map(|ty| ty.to_token_stream()),
             FnArg::Receiver(_) => None,
         })
     });
 
-    if let Some((generic, value)) = generic {
+    if let Some(generic) = generic {
         errors.on(
             generic,
             format!(
-                "all instantiations of this generic function would share one lock; add `key = \"{{{value}}}\"`, or `key = \"\"` if that is intended"
+                "all instantiations of this generic function would share one lock; write `key = \"\"` if that is intended, or add a key; {CHOOSE_KEY}"
             ),
         );
     }

@@ -25,30 +25,28 @@ pub(crate) fn parts<'a>(pat: &'a Pat, ty: &'a Type) -> Vec<Part<'a>> {
     }
 }
 
-/// Ranks how likely a type is to be an ID, judging by its name. A lower rank is more likely.
-pub(crate) fn id_rank(ty: &Type) -> Option<usize> {
+/// Whether a type is likely to be an ID, judging by its name.
+pub(crate) fn is_id(ty: &Type) -> bool {
     match ty {
-        Type::Reference(reference) => id_rank(&reference.elem),
-        Type::Path(path) => {
-            let name = path.path.segments.last()?.ident.to_string();
-            let is_among = |names: &&[&str]| names.contains(&&*name);
-            if name.ends_with("Id") { Some(0) } else { Some(1 + IDS.iter().position(is_among)?) }
-        }
-        _ => None,
+        Type::Reference(reference) => is_id(&reference.elem),
+        Type::Path(path) => path.path.segments.last().is_some_and(|segment| {
+            let name = segment.ident.to_string();
+            name.ends_with("Id") || IDS.contains(&&*name)
+        }),
+        _ => false,
     }
 }
 
-const IDS: [&[&str]; 3] = [
-    &["Uuid"],
-    &["str", "String"],
-    &["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"],
+const IDS: [&str; 15] = [
+    "Uuid", "str", "String", "u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64",
+    "i128", "isize",
 ];
 
 /// Whether dropping the value has no effect that a body could rely on.
 pub(crate) fn is_plain_data(ty: &Type) -> bool {
     matches!(ty, Type::Reference(_))
         || matches!(ty, Type::Tuple(tuple) if tuple.elems.iter().all(is_plain_data))
-        || id_rank(ty).is_some()
+        || is_id(ty)
         || is_one_of(ty, &["bool", "char", "f32", "f64", "PhantomData"])
 }
 

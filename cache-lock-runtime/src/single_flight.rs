@@ -130,7 +130,8 @@ impl LockManager {
     /// # use cache_lock::{FencingToken, LockManager, SingleFlight};
     /// # async fn migrate(token: FencingToken) -> Result<u32, Infallible> { Ok(7) }
     /// # let locks = LockManager::in_memory();
-    /// let once = SingleFlight::new().record(Duration::from_secs(600));
+    /// // Raise the version with each schema, or a release may find the old record and not migrate.
+    /// let once = SingleFlight::new().record(Duration::from_secs(600)).version(7);
     /// let version =
     ///     locks.single_flight_fenced("schema", &once, |token| async move { migrate(token).await });
     /// assert_eq!(version.await?, 7);

@@ -4,7 +4,7 @@ use proc_macro2::Span;
 use syn::{Expr, ExprLit, Ident, Lit, LitStr, Token, parse::ParseStream, spanned::Spanned as _};
 
 use super::{Args, OrElse, Time, values};
-use crate::errors::Errors;
+use crate::{advice::OR_ELSE_PATH, errors::Errors};
 
 /// Parses `combine = ..`.
 pub(super) fn parameter(input: ParseStream<'_>) -> syn::Result<Ident> {
@@ -70,8 +70,10 @@ impl Args {
         }
 
         if let Some(OrElse::Closure(closure)) = &self.or_else {
-            let message = "with `combine`, the arguments move into the group, so `or_else` cannot be a closure; write the path of a function";
-            return Some((closure.span(), message.to_owned()));
+            let message = format!(
+                "with `combine`, the arguments move into the group, so `or_else` cannot be a closure; {OR_ELSE_PATH}"
+            );
+            return Some((closure.span(), message));
         }
 
         let conflicts = [
@@ -94,9 +96,9 @@ impl Args {
 
         let (name, span, why) =
             conflicts.into_iter().find_map(|(name, span, why)| Some((name, span?, why)))?;
-        Some((
-            span,
-            format!("`{name}` does not work with `combine`, since {why}; remove one of the two"),
-        ))
+
+        // Without `keys`, the function would acquire another lock.
+        let choice = if name == "keys" { "`combine`" } else { "one of the two" };
+        Some((span, format!("`{name}` does not work with `combine`, since {why}; remove {choice}")))
     }
 }

@@ -10,7 +10,7 @@ const CONFLICTS: [(&str, &str); 4] = [
     ),
     (
         "combine",
-        "`exact_key` does not work with `combine`, which must check that the calls of a group have the same arguments; write `prefix` and `key`",
+        "`exact_key` does not work with `combine`, which must check that the calls of a group have the same arguments; remove `combine` while other code locks this key, since a template escapes its values and may name another lock",
     ),
     (
         "prefix",

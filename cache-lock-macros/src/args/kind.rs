@@ -40,8 +40,7 @@ impl Args {
             (Some(_), None) => "read",
             (None, Some(_)) => "permits",
             (None, None) => {
-                let message =
-                    "a lock set cannot be `reentrant`; remove `reentrant`, or lock a single `key`";
+                let message = "a lock set cannot be `reentrant`; remove `reentrant`";
                 return Some((self.reentrant.filter(|_| self.keys.is_some())?, message.to_owned()));
             }
         };
@@ -54,9 +53,9 @@ impl Args {
         ];
 
         let (name, span) = exclusive.into_iter().find_map(|(name, span)| Some((name, span?)))?;
-        Some((
-            span,
-            format!("`{name}` applies only to exclusive locks; remove `{name}` or `{shared}`"),
-        ))
+
+        // Without `keys`, the function would acquire another lock.
+        let choice = if name == "keys" { String::new() } else { format!("`{name}` or ") };
+        Some((span, format!("`{name}` applies only to exclusive locks; remove {choice}`{shared}`")))
     }
 }

@@ -1,7 +1,7 @@
 //! The arguments that `on_drop = "finish"` excludes.
 
 use super::{Args, OrElse};
-use crate::errors::Errors;
+use crate::{advice::OR_ELSE_PATH, errors::Errors};
 
 impl Args {
     pub(super) fn check_on_drop(&self, errors: &mut Errors) {
@@ -9,7 +9,9 @@ impl Args {
             return;
         }
         if let Some(OrElse::Closure(closure)) = &self.or_else {
-            let message = "with `on_drop = \"finish\"`, the arguments move into a task, so `or_else` cannot be a closure; write the path of a function";
+            let message = format!(
+                "with `on_drop = \"finish\"`, the arguments move into a task, so `or_else` cannot be a closure; {OR_ELSE_PATH}"
+            );
             errors.on(closure, message);
         } else if let Some(when) = &self.when {
             let message = "`when` does not work with `on_drop = \"finish\"`, since the task needs a lock; test the condition before the call";

@@ -10,7 +10,7 @@ use syn::{
 use super::{
     Args, OnLostArg, combine, kind,
     table::{ARGUMENTS, Argument},
-    values,
+    unknown, values,
 };
 use crate::{errors::Errors, suggest};
 
@@ -63,10 +63,7 @@ impl Args {
 
         let &Argument { name: known, example, .. } = argument;
         if self.has_seen(known) {
-            return Err(syn::Error::new(
-                name.span(),
-                format!("duplicate argument `{known}`; keep a single `{known}`"),
-            ));
+            return Err(syn::Error::new(name.span(), duplicate(known)));
         }
         self.seen.push(text);
 
@@ -84,15 +81,14 @@ impl Args {
             let Some(eq) = eq else { return Ok(()) };
             return Err(syn::Error::new(
                 eq.span,
-                format!("`{known}` takes no value; write `{example}`, or leave it out"),
+                format!(
+                    "`{known}` takes no value; leave it out to turn it off, or write just `{known}` to turn it on"
+                ),
             ));
         }
 
         if eq.is_none() || input.is_empty() {
-            return Err(syn::Error::new(
-                name.span(),
-                format!("`{known}` needs a value; write `{example}`"),
-            ));
+            return Err(syn::Error::new(name.span(), without_value(known, example)));
         }
         self.value(known, input, errors)
     }
@@ -196,32 +192,20 @@ impl Args {
 
     fn unknown(&mut self, name: &Ident, input: ParseStream<'_>) -> syn::Error {
         let text = name.unraw().to_string();
-        if text == "write" {
-            let message = "a lock without `read` is the write lock; remove `write`";
-            return syn::Error::new(name.span(), message);
+        if let Some(advice) = unknown::advice(&text) {
+            return syn::Error::new(name.span(), format!("unknown argument `{text}`; {advice}"));
         }
 
-        if ["mode", "kind", "access", "exclusive"].contains(&&*text) {
-            let message = format!(
-                "unknown argument `{text}`; a lock is exclusive by default, so write just `read` for a read lock, or `permits = 8` for a semaphore"
-            );
-            return syn::Error::new(name.span(), message);
-        }
-
-        let names = || ARGUMENTS.iter().map(|argument| argument.name);
-        let known = ARGUMENTS
-            .iter()
-            .find(|argument| argument.aliases.contains(&&*text))
-            .map(|argument| argument.name);
-        let meant = known.or_else(|| suggest::nearest(&text, names()));
+        let meant = unknown::meant(&text);
 
         // The user may have listed values after the template, as one does in `format!`.
         let stands_alone = input.is_empty() || input.peek(Token![,]);
-        if stands_alone && self.has_key() && meant.is_none_or(|meant| meant == "key") {
+        let has_invalid_key = self.key.as_ref().is_some_and(|key| !key.is_valid);
+        if stands_alone && self.has_key() && meant.map_or(has_invalid_key, |meant| meant == "key") {
             return syn::Error::new(
                 name.span(),
                 format!(
-                    "`{text}` is not an argument of `#[cache_lock]`; write the value into the template, as in `key = \"{{{text}}}\"`"
+                    "`{text}` is not an argument of `#[cache_lock]`; a template names its values between braces, and takes none after it"
                 ),
             );
         }
@@ -232,9 +216,31 @@ impl Args {
                 self.seen.push(meant.to_owned());
                 format!("did you mean `{meant}`?")
             }
-            None => format!("expected one of {}", suggest::list(names())),
+            None => {
+                let names = ARGUMENTS.iter().map(|argument| argument.name);
+                format!("expected one of {}", suggest::list(names))
+            }
         };
         syn::Error::new(name.span(), format!("unknown argument `{text}`; {help}"))
+    }
+}
+
+fn duplicate(name: &str) -> String {
+    let advice = match name {
+        "key" | "keys" => "for several locks, list all their values in one `keys = [..]`",
+        "prefix" | "exact_key" => {
+            "for a second lock, put another attribute on a function that this one calls"
+        }
+        _ => &format!("keep a single `{name}`"),
+    };
+
+    format!("duplicate argument `{name}`; {advice}")
+}
+
+fn without_value(name: &str, example: &str) -> String {
+    match name {
+        "renew" => "`renew` needs a value; renewal is the default, so remove `renew`".to_owned(),
+        _ => format!("`{name}` needs a value, as in `{example}`"),
     }
 }
 

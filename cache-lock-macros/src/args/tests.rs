@@ -167,9 +167,44 @@ fn names_from_other_libraries_suggest_the_argument() {
 }
 
 #[test]
+fn no_other_word_leads_to_a_weaker_lock() {
+    let words = ["unless", "shared", "limit", "max", "non_reentrant", "no_renew", "thread"];
+    let mut words = words.map(str::to_owned).to_vec();
+
+    // These include `lead`, `ready` and `then`.
+    let weaker = ["read", "when", "permits", "renew", "reentrant"];
+    for (name, letter) in weaker.iter().flat_map(|name| ('a'..='z').map(move |c| (name, c))) {
+        words.push(format!("{name}{letter}"));
+        words.push(format!("{letter}{}", &name[1..]));
+    }
+
+    for word in words {
+        let errors = read(&format!("prefix = \"a\", {word} = 1")).1.concat();
+        for name in weaker {
+            assert!(!errors.contains(&format!("did you mean `{name}`")), "{errors}");
+        }
+    }
+}
+
+#[test]
+fn hints_keep_what_the_user_meant() {
+    for (text, expected) in [
+        ("unless = is_dry_run", "`when = !(..)`"),
+        ("lead", "`LockManager::lead`"),
+        ("renew", "remove `renew`"),
+        ("permits", "as in `permits = 8`"),
+        (r#"hold_at_most = "55m""#, "did you mean `max_hold`?"),
+        (r#"key = "{from}", key = "{to}""#, "`keys = [..]`"),
+    ] {
+        let (_, errors) = read(&format!("prefix = \"a\", {text}"));
+        assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
+    }
+}
+
+#[test]
 fn value_after_the_template_belongs_in_the_template() {
     let (_, errors) = read(r#"prefix = "a", key = "{id}", id"#);
-    assert!(errors[0].contains("write the value into the template, as in `key = \"{id}\"`"));
+    assert!(errors[0].contains("a template names its values between braces"));
     let (_, errors) = read(r#"prefix = "a", key = "{id}", fail_fast"#);
     assert_eq!(errors, ["unknown argument `fail_fast`; did you mean `skip_if_locked`?"]);
 }
@@ -177,14 +212,14 @@ fn value_after_the_template_belongs_in_the_template() {
 /// 0 is exempt, since it is the same in any unit.
 #[test]
 fn small_integer_needs_a_unit() {
-    for name in ["timeout", "expire", "max_hold"] {
-        for count in [1, 5, 99] {
+    for (name, least) in [("timeout", 100), ("expire", 1000), ("max_hold", 1000)] {
+        for count in [1, 5, least - 1] {
             let (_, errors) = read(&format!("prefix = \"a\", {name} = {count}"));
             assert_eq!(errors.len(), 1, "{errors:?}");
             assert!(errors[0].starts_with("a bare integer counts milliseconds"), "{errors:?}");
             assert!(errors[0].contains(&format!("write `{name} = \"{count}s\"`")), "{errors:?}");
         }
-        assert_eq!(read(&format!("prefix = \"a\", {name} = 100")).1, [""; 0]);
+        assert_eq!(read(&format!("prefix = \"a\", {name} = {least}")).1, [""; 0]);
     }
     assert_eq!(read("prefix = \"a\", timeout = 0").1, [""; 0]);
 }

@@ -57,7 +57,7 @@ fn braces_in_prefix(prefix: &str, at: usize) -> String {
     let start = if start.is_empty() { "orders" } else { start };
     let tag = if tag.is_empty() { "id" } else { tag };
     format!(
-        "`prefix` is the same text in every call and takes no braces; write `prefix = \"{start}\"` and `key = \"{{{tag}}}{colon}{end}\"` for the value of a parameter, or `key = \"{{{{{tag}}}}}{colon}{end}\"` for a Redis hash tag"
+        "`prefix` is the same text in every call and takes no braces; move them to `key`, as in `prefix = \"{start}\"` and `key = \"{{{tag}}}{colon}{end}\"` for the value of a parameter, or `key = \"{{{{{tag}}}}}{colon}{end}\"` for a Redis hash tag"
     )
 }
 
@@ -135,7 +135,7 @@ pub(super) fn time(
 ) -> syn::Result<Time> {
     let expected = || {
         format!(
-            "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; write `{name} = \"2s\"`, or pass a value that is known only at run time in `options = ..`"
+            "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; if `{name}` is known only at run time, pass it in `options = ..`"
         )
     };
 
@@ -168,11 +168,16 @@ pub(super) fn limited_time(
     Ok(time)
 }
 
-/// A bare integer below this limit is reported, since the user probably means seconds. 0 is the
-/// same in any unit.
-const BARE_MIN: u64 = 100;
-/// One day in seconds. A bare `hold_at_least` above this can only mean milliseconds.
-const SECONDS_PER_DAY: u64 = 86_400;
+/// The greatest bare integer that probably means seconds. 0 is the same in any unit.
+fn greatest_suspect(name: &str) -> u64 {
+    match name {
+        // It is usually minutes or hours, and other schedulers count it in seconds.
+        "hold_at_least" => 86_400,
+        // A lease below a second is rare, but Redis's `EX 300` is common.
+        "expire" | "max_hold" => 999,
+        _ => 99,
+    }
+}
 
 fn literal_time(
     name: &'static str,
@@ -189,11 +194,7 @@ fn literal_time(
             parsed
         }
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
-            // `hold_at_least` is usually minutes or hours, and other schedulers count it in
-            // seconds, so larger numbers are suspect too.
-            Ok(millis @ 1..)
-                if millis < BARE_MIN || name == "hold_at_least" && millis <= SECONDS_PER_DAY =>
-            {
+            Ok(millis @ 1..) if millis <= greatest_suspect(name) => {
                 let message = duration::bare(name, millis);
                 if duration::check(name, millis).is_err() {
                     return Err(syn::Error::new(literal.span(), message));

@@ -82,7 +82,7 @@ impl Expansion<'_> {
             self.function.owned_receiver.map(|own| quote_spanned!(site=> let _ = &#own;));
         let moves = self.function.bindings.iter().map(|binding| self.move_into_body(binding));
         let bind = self.bind_guard();
-        let type_hint = (!self.function.body.is_empty()).then(|| self.type_hint());
+        let type_hint = self.type_hint();
         let written = self.written_block();
 
         // This block has our edition, so the temporaries of the tail end before the arguments.

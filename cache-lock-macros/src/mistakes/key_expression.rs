@@ -5,11 +5,12 @@ use quote::ToTokens as _;
 use syn::{Expr, ExprLit, Lit, LitStr, ext::IdentExt as _};
 
 use crate::{
+    advice::NEW_KEY,
     args::Args,
     errors::Errors,
     function::Function,
     key::{self, unspaced},
-    types::{self, id_rank},
+    types,
 };
 
 /// `exact_key = "job:{id}"` is a valid key with a hash tag, but the same for every `id`.
@@ -24,7 +25,7 @@ pub(super) fn check_exact_key(key: &Expr, function: &Function, errors: &mut Erro
         if has_parameter && matches!(key, Expr::Lit(_)) {
             errors.on(key, format!("`exact_key` is not a template; write `exact_key = format!({quoted})`, or use a `const` if the braces are a Redis hash tag"));
         } else if has_parameter || key::names_in_braces(&text).any(key::is_constant_name) {
-            errors.warn(literal.span(), format!("this text is not a template, so the lock's key has the braces as they are; write `format!({quoted})`, or move the text into a `const` if the braces are a Redis hash tag"));
+            errors.warn(literal.span(), format!("this text is not a template, so the lock's key has the braces as they are; write `format!({quoted})`, or move the text into a `const` if the braces are a Redis hash tag. {NEW_KEY}"));
         }
     }
 }
@@ -33,7 +34,7 @@ pub(super) fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: 
     if args.has_key() || !function.lock_keys.is_empty() {
         errors.on(
             keys,
-            "`keys` acquires one lock for each value, but `key` names a single lock; remove one of the two",
+            "`keys` acquires one lock for each value, but `key` names a single lock; keep only `keys`, and list the value of each lock in it",
         );
     } else if !function.is_async {
         errors.on(keys, "`keys` needs an `async fn`; make this function `async`");
@@ -44,9 +45,35 @@ pub(super) fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: 
 
     for literal in unformatted_strings(keys.to_token_stream()) {
         if key::names_in_braces(&literal.value()).any(|name| !name.is_empty()) {
-            let quoted = literal.token();
-            errors.warn(literal.span(), format!("this text is not a template, so every call locks the same key; write `format!({quoted})`. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`"));
+            let parts = as_parts(&literal.value());
+            errors.warn(literal.span(), format!("this text is not a template, so every call locks the same key; write `{parts}`. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`. {NEW_KEY}"));
         }
+    }
+}
+
+/// Rewrites a template as a value of `keys`. A colon within one value would be escaped, so that
+/// value would not exclude a function that has the template as its `key`.
+fn as_parts(template: &str) -> String {
+    let mut is_in_braces = false;
+    let separates = |c| {
+        is_in_braces = c == '{' || is_in_braces && c != '}';
+        c == ':' && !is_in_braces
+    };
+
+    let parts: Vec<_> = template.split(separates).map(as_part).collect();
+    match &parts[..] {
+        [part] => part.clone(),
+        _ => format!("({})", parts.join(", ")),
+    }
+}
+
+fn as_part(text: &str) -> String {
+    let placeholder = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+
+    match placeholder.and_then(key::parse_field_path) {
+        Some(path) => format!("&{path}"),
+        None if text.contains('{') => format!("format!({text:?})"),
+        None => format!("{text:?}"),
     }
 }
 
@@ -55,7 +82,7 @@ fn check_collection(keys: &Expr, function: &Function, errors: &mut Errors) {
         Expr::Path(path) => {
             let name = path.path.get_ident().map(|name| name.unraw().to_string());
             if let Some(name) = name
-                && function.type_of(&name).is_some_and(|ty| id_rank(ty).is_some())
+                && function.type_of(&name).is_some_and(types::is_id)
             {
                 errors.on(
                     keys,
@@ -93,7 +120,7 @@ fn check_map(keys: &Expr, function: &Function, errors: &mut Errors) {
     {
         errors.warn(
             name.span(),
-            format!("`{name}` is a map, so each value would be a part of its lock's key, and calls with different values would not exclude each other; write `keys = {name}.keys()`"),
+            format!("`{name}` is a map, so each value would be a part of its lock's key, and calls with different values would not exclude each other; write `keys = {name}.keys()`. {NEW_KEY}"),
         );
     }
 }

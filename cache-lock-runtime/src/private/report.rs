@@ -9,7 +9,7 @@ use crate::LockError;
 #[diagnostic::on_unimplemented(
     message = "`#[cache_lock]` cannot report a lock failure through the return type `{Self}`",
     label = "this return type cannot carry a `LockError`",
-    note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, or add `or_else = path` with a function `fn(cache_lock::LockError) -> {Self}`"
+    note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, or add `or_else = path` with a function `fn(cache_lock::LockError) -> {Self}`, which must check `may_have_taken_effect()` before any retry"
 )]
 pub trait ReportLockError {
     /// The value to return when the lock was not taken, or was lost.
@@ -28,7 +28,7 @@ impl<T, E: FromLockError> ReportLockError for Result<T, E> {
     message = "`#[cache_lock]` cannot turn a `LockError` into `{Self}`",
     label = "`From<cache_lock::LockError>` is not implemented for `{Self}`",
     note = "if the type is yours, implement it:\n    impl From<cache_lock::LockError> for {Self} {{\n        fn from(error: cache_lock::LockError) -> Self {{ .. }}\n    }}",
-    note = "or add `or_else = path` with a function that converts a `cache_lock::LockError` into the return value"
+    note = "or add `or_else = path` with a function that converts a `cache_lock::LockError` into the return value, and checks `may_have_taken_effect()` before any retry"
 )]
 pub trait FromLockError {
     /// `From::from`
@@ -48,7 +48,8 @@ impl<E: From<LockError>> FromLockError for E {
     message = "a lock that is lost while the body runs cannot be reported through the return type `{Self}`",
     label = "this return type cannot carry a `LockError`",
     note = "the `or_else` closure handles only the failures before the body",
-    note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function, which handles every failure"
+    note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function",
+    note = "such a function also gets the errors of a body that has run, so it must check `may_have_taken_effect()` before any retry"
 )]
 pub trait ReportLostLock {
     /// The value to return when the lock was lost.
@@ -66,7 +67,8 @@ impl<T, E: FromLostLock> ReportLostLock for Result<T, E> {
     message = "a lock that is lost while the body runs cannot be reported: there is no way to turn a `LockError` into `{Self}`",
     label = "`From<cache_lock::LockError>` is not implemented for `{Self}`",
     note = "the `or_else` closure handles only the failures before the body",
-    note = "return an error that is `From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function, which handles every failure"
+    note = "return an error that is `From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function",
+    note = "such a function also gets the errors of a body that has run, so it must check `may_have_taken_effect()` before any retry"
 )]
 pub trait FromLostLock {
     /// `From::from`

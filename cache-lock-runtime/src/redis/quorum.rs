@@ -105,9 +105,7 @@ impl Deployment for QuorumStore {
             ignores_retain: Some(
                 "`retain` has no effect on a quorum, since no other process could demand the lock",
             ),
-            refuses_fair: Some(
-                "a quorum has no waiting list, so remove it, or use one server, Sentinel or a cluster",
-            ),
+            refuses_fair: Some("a quorum has no waiting list, so remove it"),
         };
 
         Backend {

@@ -7,7 +7,8 @@ use std::{fmt, str::FromStr};
 /// A holder can lose a distributed lock without noticing in time. For example, a process is paused
 /// for longer than its lease, resumes, and writes. The resource can detect this if it stores the
 /// greatest token it has seen and rejects smaller ones. For MongoDB, `LockGuard::fenced` does that
-/// (feature `mongodb`). For other databases, add one condition to every update:
+/// (feature `mongodb`). For other databases, raise the fence before you read, and add one
+/// condition to every update:
 ///
 /// ```
 /// # use cache_lock::{LockManager, LockKey, LockOptions};
@@ -15,7 +16,9 @@ use std::{fmt, str::FromStr};
 /// # let locks = LockManager::in_memory();
 /// let lock = locks.acquire(LockKey::new("item").part(7), &LockOptions::new()).await?;
 /// let token = lock.token().as_i64();
-/// // With the token as `$1`:
+/// // With the token as `$1`, read like this. After a plain SELECT, an older holder could write.
+/// // UPDATE items SET fence = $1 WHERE id = $2 AND fence <= $1 RETURNING stock
+/// // Then write like this. If either statement finds no row, return an error.
 /// // UPDATE items SET fence = $1, stock = $2 WHERE id = $3 AND fence <= $1
 /// # assert!(token > 0);
 /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();

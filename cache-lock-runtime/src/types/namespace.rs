@@ -61,7 +61,7 @@ impl Namespace {
         log::warn!(
             warning = warning::SUSPICIOUS_INPUT,
             namespace = %self.name().split_inclusive("://").next().unwrap_or_default(),
-            "the namespace looks wrong, because {cause}; processes with the intended name are not excluded"
+            "the namespace looks wrong, because {cause}; processes with the intended name are not excluded, so stop all processes before you correct it"
         );
     }
 

@@ -98,7 +98,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = match env::var("REDIS_URL") {
         // The service starts even if Redis is down, and connects at the first request.
         Ok(url) => LockManager::builder().connect_lazy(&url)?,
-        Err(_) => LockManager::in_memory(),
+        Err(_) => {
+            eprintln!(
+                "REDIS_URL is not set, so the locks are in memory and exclude no other process"
+            );
+            LockManager::in_memory()
+        }
     };
 
     let stop = stop_signal()?;

@@ -17,9 +17,12 @@ const POOL: SingleFlight<Local> =
     SingleFlight::new().local().keep(Duration::MAX).lock(LOCK_OPTIONS);
 
 /// One process migrates, and the others read the recorded result. So would a process that starts up
-/// to a minute later, though this example has none.
-const SCHEMA: SingleFlight<Recorded> =
-    SingleFlight::new().record(Duration::from_secs(60)).lock(LOCK_OPTIONS);
+/// to a minute later, though this example has none. Each schema has its own record, or a new
+/// release would find the old one and not migrate.
+const SCHEMA: SingleFlight<Recorded> = SingleFlight::new()
+    .record(Duration::from_secs(60))
+    .version(TARGET.unsigned_abs())
+    .lock(LOCK_OPTIONS);
 
 /// A process that dies while it holds the lock blocks the others for 2 seconds.
 const LOCK_OPTIONS: LockOptions =

@@ -1,0 +1,12 @@
+//! Advice that several messages share.
+//!
+//! Users follow a hint literally, so a hint never guesses where a wrong guess weakens the lock. One
+//! lock for all calls is only slow, but a key with the wrong parameter excludes no rival.
+
+pub(crate) const CHOOSE_KEY: &str =
+    "a key names only what the calls compete for, such as a seat, and not the user who wants it";
+
+/// Follows a remedy for code that compiles, and so may be deployed.
+pub(crate) const NEW_KEY: &str = "If you change the key, old and new processes do not exclude each other, so stop the old ones first";
+
+pub(crate) const OR_ELSE_PATH: &str = "write the path of a function, which also gets the errors of a body that has run, and so must check `may_have_taken_effect()` before any retry";

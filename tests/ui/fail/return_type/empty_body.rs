@@ -1,0 +1,6 @@
+use cache_lock::{LockError, cache_lock};
+
+#[cache_lock(prefix = "orders")]
+async fn count() -> Result<u32, LockError> {}
+
+fn main() {}
