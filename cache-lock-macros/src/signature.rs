@@ -5,7 +5,6 @@ use quote::{ToTokens as _, quote_spanned};
 use syn::{
     Attribute, FnArg, GenericParam, ImplItemFn, Item, ItemFn, PathSegment, ReturnType, Safety,
     TraitItemFn, Type, TypeImplTrait,
-    ext::IdentExt as _,
     spanned::Spanned as _,
     visit::{self, Visit},
     visit_mut::{self, VisitMut},
