@@ -110,7 +110,7 @@ fn check_missing_braces(template: &Template, function: &Function, errors: &mut E
         errors.warn(
             template.span,
             format!(
-                "the key {text:?} has no braces, so all calls share one lock; add `#[allow(deprecated)]` to keep that. Otherwise use a placeholder: {CHOOSE_KEY}. {NEW_KEY}"
+                "the key {text:?} has no braces, so all calls share one lock; rename the parameter to keep that. Otherwise use a placeholder: {CHOOSE_KEY}. {NEW_KEY}"
             ),
         );
     }

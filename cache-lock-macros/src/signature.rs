@@ -248,12 +248,12 @@ fn check_return_type(ty: &Type, args: &Args, errors: &mut Errors) {
         _ if skips && is_option(ty) && args.or_else.is_none() => errors.on(
             ty,
             format!(
-                "with `skip_if_locked` alone, a server failure could not be reported through `{shown}`; return `Result<{shown}, E>` or add `or_else = path`"
+                "with `skip_if_locked` alone, a server failure could not be reported through `{shown}`; return `Result<{shown}, E>` or add `or_else = path`, which must check `may_have_taken_effect()` before any retry"
             ),
         ),
         _ if is_unit(ty) && args.or_else.is_none() => errors.on(
             ty,
-            "this function returns `()`, so a failed lock could not be reported; return `Result<(), E>` or add `or_else = path`",
+            "this function returns `()`, so a failed lock could not be reported; return `Result<(), E>` or add `or_else = path`, which must check `may_have_taken_effect()` before any retry",
         ),
         _ => {}
     }

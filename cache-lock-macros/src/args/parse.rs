@@ -239,7 +239,7 @@ fn duplicate(name: &str) -> String {
 
 fn without_value(name: &str, example: &str) -> String {
     match name {
-        "renew" => "`renew` needs a value; renewal is the default, so remove `renew`".to_owned(),
+        "renew" => "renewal is the default, so remove `renew`".to_owned(),
         _ => format!("`{name}` needs a value, as in `{example}`"),
     }
 }

@@ -3,9 +3,9 @@
 use super::table::ARGUMENTS;
 use crate::suggest;
 
-/// These arguments weaken the lock, so a similar spelling is no reason to suggest them: `lead` is
-/// not `read`, and `non_reentrant` is the opposite of `reentrant`.
-const NEVER_GUESSED: [&str; 5] = ["read", "permits", "reentrant", "renew", "when"];
+/// These arguments weaken the lock or block it, so a similar spelling is no reason to suggest them:
+/// `lead` is not `read`, and `hold_at_max` is the opposite of `hold_at_least`.
+const NEVER_GUESSED: [&str; 6] = ["hold_at_least", "read", "permits", "reentrant", "renew", "when"];
 
 /// Returns advice for a word that cannot simply be replaced with the name of an argument.
 pub(super) fn advice(name: &str) -> Option<&'static str> {

@@ -28,7 +28,7 @@ pub(super) fn lock_keys(
         && let Some((_, attr)) = marked.first()
     {
         let key = if args.has_key() { "key" } else { "exact_key" };
-        errors.on(attr, format!("`#[lock_key]` and `{key}` both define the key; keep one of them"));
+        errors.on(attr, format!("`#[lock_key]` and `{key}` both define the key; remove `#[lock_key]` if both name the same lock, or else replace both with `keys = [..]`"));
         return Vec::new();
     }
 

@@ -5,7 +5,7 @@ use quote::ToTokens as _;
 use syn::{Expr, ExprLit, Lit, LitStr, ext::IdentExt as _};
 
 use crate::{
-    advice::NEW_KEY,
+    advice::{CHOOSE_KEY, NEW_KEY},
     args::Args,
     errors::Errors,
     function::Function,
@@ -45,25 +45,31 @@ pub(super) fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: 
 
     for literal in unformatted_strings(keys.to_token_stream()) {
         if key::names_in_braces(&literal.value()).any(|name| !name.is_empty()) {
-            let parts = as_parts(&literal.value());
-            errors.warn(literal.span(), format!("this text is not a template, so every call locks the same key; write `{parts}`. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`. {NEW_KEY}"));
+            let remedy = remedy_for_template(&literal.value());
+            errors.warn(literal.span(), format!("this text is not a template, so every call locks the same key; {remedy}. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`. {NEW_KEY}"));
         }
     }
 }
 
 /// Rewrites a template as a value of `keys`. A colon within one value would be escaped, so that
 /// value would not exclude a function that has the template as its `key`.
-fn as_parts(template: &str) -> String {
+fn remedy_for_template(template: &str) -> String {
     let mut is_in_braces = false;
     let separates = |c| {
         is_in_braces = c == '{' || is_in_braces && c != '}';
         c == ':' && !is_in_braces
     };
 
-    let parts: Vec<_> = template.split(separates).map(as_part).collect();
-    match &parts[..] {
-        [part] => part.clone(),
-        _ => format!("({})", parts.join(", ")),
+    let parts: Vec<_> = template.split(separates).collect();
+
+    // A template also escapes the character after a placeholder, which no tuple does.
+    if parts.iter().any(|part| part.trim_end_matches('}').contains('}')) {
+        return "pass a tuple of its parts, and separate those parts with colons wherever else you lock this key".to_owned();
+    }
+
+    match &Vec::from_iter(parts.into_iter().map(as_part))[..] {
+        [part] => format!("write `{part}`"),
+        parts => format!("write `({})`", parts.join(", ")),
     }
 }
 
@@ -86,14 +92,14 @@ fn check_collection(keys: &Expr, function: &Function, errors: &mut Errors) {
             {
                 errors.on(
                     keys,
-                    format!("`keys` takes several values, but `{name}` is a single value; write `key = \"{{{name}}}\"`"),
+                    format!("`keys` takes several values, but `{name}` is a single value; pass a collection, or use `key` for one lock; {CHOOSE_KEY}"),
                 );
             }
         }
         Expr::Tuple(tuple) => {
             let values = unspaced(tuple.elems.to_token_stream()).replace(',', ", ");
             errors
-                .on(keys, format!("`keys` takes an array, not a tuple; write `keys = [{values}]`"));
+                .on(keys, format!("`keys` takes an array, not a tuple; write `keys = [({values})]` if these are the parts of one key, or `keys = [{values}]` if each is a lock of its own"));
         }
         Expr::Array(array) => {
             for value in &array.elems {
@@ -107,9 +113,11 @@ fn check_collection(keys: &Expr, function: &Function, errors: &mut Errors) {
 /// Reports a value that is written as a template.
 fn check_template(value: &Expr, errors: &mut Errors) {
     if let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = value
-        && let Some(name) = text.value().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
+        && text.value().starts_with('{')
+        && text.value().ends_with('}')
     {
-        errors.on(value, format!("`keys` takes values, not templates; write `{name}`"));
+        let remedy = remedy_for_template(&text.value());
+        errors.on(value, format!("`keys` takes values, not templates; {remedy}"));
     }
 }
 

@@ -48,7 +48,7 @@ impl<E: From<LockError>> FromLockError for E {
     message = "a lock that is lost while the body runs cannot be reported through the return type `{Self}`",
     label = "this return type cannot carry a `LockError`",
     note = "the `or_else` closure handles only the failures before the body",
-    note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function",
+    note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, or make `or_else` the path of a function",
     note = "such a function also gets the errors of a body that has run, so it must check `may_have_taken_effect()` before any retry"
 )]
 pub trait ReportLostLock {
@@ -67,7 +67,7 @@ impl<T, E: FromLostLock> ReportLostLock for Result<T, E> {
     message = "a lock that is lost while the body runs cannot be reported: there is no way to turn a `LockError` into `{Self}`",
     label = "`From<cache_lock::LockError>` is not implemented for `{Self}`",
     note = "the `or_else` closure handles only the failures before the body",
-    note = "return an error that is `From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function",
+    note = "return an error that is `From<cache_lock::LockError>`, or make `or_else` the path of a function",
     note = "such a function also gets the errors of a body that has run, so it must check `may_have_taken_effect()` before any retry"
 )]
 pub trait FromLostLock {

@@ -105,7 +105,7 @@ impl Deployment for QuorumStore {
             ignores_retain: Some(
                 "`retain` has no effect on a quorum, since no other process could demand the lock",
             ),
-            refuses_fair: Some("a quorum has no waiting list, so remove it"),
+            refuses_fair: Some("a quorum has no waiting list, so remove `fair`"),
         };
 
         Backend {

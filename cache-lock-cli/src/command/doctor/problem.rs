@@ -113,20 +113,20 @@ pub(super) enum Problem {
 
 /// The last steps of each remedy that has these words. A setting that a replica lacks is gone after
 /// a failover, and one that is not saved is gone after a restart.
-const LAST_STEPS: [(&str, &str); 3] = [
+const LAST_STEPS: [(&str, &str); 2] = [
     (
         "CONFIG SET",
-        "Then save the setting with `CONFIG REWRITE`, or wherever you configure the server. Do the same on each replica.",
+        "Finally, save the setting with `CONFIG REWRITE`, or wherever you configure the server. Do the same on each replica.",
     ),
     (
         "ACL SETUSER",
-        "Then save the rules with `CONFIG REWRITE`, or with ACL SAVE if there is an ACL file. Do the same on each server that has this user.",
-    ),
-    (
-        "move the locks",
-        "Before a move, stop all processes, since locks on different servers do not exclude each other.",
+        "Finally, save the rules with `CONFIG REWRITE`, or with ACL SAVE if there is an ACL file. Do the same on each server that has this user.",
     ),
 ];
+
+/// Comes first in a remedy that moves the locks.
+const BEFORE_A_MOVE: &str =
+    "Locks on different servers do not exclude each other, so stop all processes before any move.";
 
 impl Problem {
     pub(super) fn severity(self) -> Severity {
@@ -136,9 +136,11 @@ impl Problem {
     /// The steps of the remedy in a safe order, and their effect on the server's other clients.
     pub(super) fn advice(self) -> String {
         let (_, remedy) = self.row();
-        let last_steps = LAST_STEPS.iter().filter(|(words, _)| remedy.contains(words));
+        let first_step = remedy.contains("move the locks").then_some(BEFORE_A_MOVE);
+        let last_step =
+            LAST_STEPS.iter().find(|(words, _)| remedy.contains(words)).map(|(_, step)| *step);
 
-        last_steps.fold(remedy.to_owned(), |advice, (_, step)| format!("{advice} {step}"))
+        Vec::from_iter([first_step, Some(remedy), last_step].into_iter().flatten()).join(" ")
     }
 
     fn row(self) -> (Severity, &'static str) {
@@ -167,7 +169,7 @@ impl Problem {
             }
             Self::QuorumClocks => (
                 Error,
-                "Synchronize the clocks with NTP, gradually or while no lock is held, since a step forward makes all keys expire early. Otherwise fencing tokens can fall after a restart without data.",
+                "Synchronize the clocks with NTP, gradually or while no lock is held, since a step forward makes all keys expire early. While they differ, fencing tokens can fall after a restart without data.",
             ),
             Self::QuorumReplicas => (
                 Error,

@@ -50,7 +50,7 @@ impl BackendError {
     #[cfg(feature = "redis")]
     pub(crate) fn not_on_quorum(feature: &str) -> Self {
         let message = format!(
-            "a quorum does not support {feature}; use one server, Sentinel or a cluster for all users of this key, and stop them before you switch, since locks there do not exclude those on the quorum"
+            "a quorum does not support {feature}; use one server, Sentinel or a cluster for all users of the same keys, and stop them before you switch, since locks there do not exclude those on the quorum"
         );
         Self::new(BackendErrorKind::Configuration, message)
     }

@@ -38,6 +38,8 @@ async fn order(State(db): State<Database>, Path((item, id)): Path<(i32, String)>
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt().init();
+
     let locks = LockManager::builder().namespace("locks").connect(&env::var("REDIS_URL")?).await?;
     locks.install()?;
 

@@ -6,7 +6,8 @@ use mongodb::bson::{Document, doc};
 
 use crate::Error;
 
-/// Returns false if the item is sold out.
+/// Returns false if the item is sold out. A crash between its two writes loses a unit, so deploy
+/// the version in the guide's chapter on fencing.
 #[cache_lock(
     prefix = "stock",
     key = "{item}",
