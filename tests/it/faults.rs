@@ -8,6 +8,7 @@ mod long_outages;
 mod lost_replies;
 mod outages;
 mod pauses;
+mod refused_writes;
 mod script_text;
 mod silent_connections;
 mod stalls;

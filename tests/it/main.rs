@@ -12,6 +12,7 @@ mod exclusive;
 mod faults;
 mod manager;
 mod on_drop;
+mod parity;
 mod progress;
 mod recipes;
 mod servers;

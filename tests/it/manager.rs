@@ -1,6 +1,7 @@
 //! The manager: its options, its callers' runtimes, operations, telemetry and shutdown.
 
 mod enter;
+mod extremes;
 mod forced;
 mod input;
 mod label;

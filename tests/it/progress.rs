@@ -1,5 +1,6 @@
 //! G5: callers get their turn in order, whatever other processes and callers do.
 
+mod busy_rivals;
 mod fair_order;
 mod late_callers;
 mod quorum;

@@ -1,5 +1,6 @@
 //! Read locks, permits and reentrant calls.
 
+mod edges;
 mod exclusion;
 mod many_permits;
 mod on_redis;

@@ -7,7 +7,11 @@ use std::{
 };
 
 use allocation_counter::{AllocationInfo, measure};
-use cache_lock::{LockError, LockKey, LockKeyPart, LockManager, PartWriter, cache_lock};
+use cache_lock::{
+    LockError, LockKey, LockKeyPart, LockManager, LockOptions, MemoryStore, PartWriter, cache_lock,
+    testing::use_tokio_clock,
+};
+use tokio::runtime::Builder;
 
 /// Returns the output of a future that is ready on its first poll.
 fn ready<T>(future: impl Future<Output = T>) -> T {
@@ -98,4 +102,31 @@ fn lock_in_memory_takes_at_most_three_allocations() {
     let cycles = measure(|| (0..CYCLES).for_each(|_| cycle()));
     assert_eq!(cycles.count_current, 0, "{cycles:?}");
     assert!(cycles.count_total <= 3 * CYCLES, "{cycles:?}");
+}
+
+/// The bytes that a manager allocates while this many readers lose their record. They show its work,
+/// and do not depend on the machine's load.
+fn bytes_for_a_loss(readers: usize) -> u64 {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime = runtime.expect("a runtime");
+    let _clock = runtime.block_on(async { use_tokio_clock() });
+
+    let store = MemoryStore::new();
+    let locks = LockManager::builder().in_memory(store.clone()).expect("the settings are valid");
+    let read = |_| runtime.block_on(locks.acquire_read("page", &LockOptions::new()));
+    let guards: Vec<_> = (0..readers).map(read).collect::<Result<_, _>>().expect("they share it");
+
+    let loss = measure(|| {
+        store.lose("page");
+        runtime.block_on(guards[readers - 1].lost());
+    });
+    loss.bytes_total
+}
+
+#[test]
+fn work_for_lost_readers_grows_linearly() {
+    let few = bytes_for_a_loss(400);
+    let many = bytes_for_a_loss(4000);
+
+    assert!(many <= 15 * few, "{many} bytes against {few}");
 }

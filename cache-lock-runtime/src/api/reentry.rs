@@ -1,9 +1,13 @@
 //! A reentrant call, from the search for its enclosing body to its guard.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use super::guard::UnfencedGuard;
 use crate::{
+    driver::Driver,
     engine::{
         manager_core::Core,
         reentry::Reentry,
@@ -11,10 +15,11 @@ use crate::{
     },
     types::{
         error::{LockError, LostReason},
+        inner_calls::InnerCalls,
         key::LockKey,
         kind::{Lane, LockKind},
         options::Settings,
-        turns::{HEAD_START, Turn},
+        turns::Turn,
     },
     util::clock::Instant,
 };
@@ -83,6 +88,19 @@ async fn wait_for_turn(
             return Err(LockError::contended(caller.lease.key.clone(), now - started));
         }
 
-        manager.driver.within(deadline.min(now + HEAD_START), woken).await;
+        let needs_watchdog = calls.turns.claim_watchdog();
+        if needs_watchdog {
+            let watchdog = watch_turns(Arc::clone(&manager.driver), Arc::downgrade(calls));
+            manager.driver.spawn_background(watchdog);
+        }
+        manager.driver.within(deadline, woken).await;
+    }
+}
+
+async fn watch_turns(driver: Arc<Driver>, calls: Weak<InnerCalls>) {
+    let check = || calls.upgrade().filter(|calls| !calls.has_ended())?.turns.check_head_start();
+
+    while let Some(due) = check() {
+        driver.sleep_until(due).await;
     }
 }

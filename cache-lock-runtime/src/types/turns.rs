@@ -3,13 +3,15 @@
 //! The calls take turns in the order of their arrival. The first one may be parked, so once the
 //! turn has been free for a head start, any call that is polled may take it. The calls that it
 //! passes leave the queue until they are polled again.
+//!
+//! One watchdog wakes the calls after that head start. If each had its own timer, a long queue would
+//! be polled a quadratic number of times.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use crate::util::{clock::Instant, mutex::Mutex, signal::Signal};
 
-/// A waiting call must check the turn at least this often.
-pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
+const HEAD_START: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(crate) struct Turns(Mutex<Queue>);
@@ -21,6 +23,7 @@ struct Queue {
     offered: Option<Instant>,
     waiting: BTreeMap<u64, Arc<Signal>>,
     arrivals: u64,
+    has_watchdog: bool,
 }
 
 /// A call that wants the turn. Dropping it leaves the queue.
@@ -56,6 +59,31 @@ impl Turns {
         for call in &waiting {
             call.notify();
         }
+    }
+
+    /// Returns true if the caller has to start the watchdog.
+    pub(crate) fn claim_watchdog(&self) -> bool {
+        !mem::replace(&mut self.0.lock().has_watchdog, true)
+    }
+
+    /// Wakes all calls if the first has missed its head start. Returns the time of the next check,
+    /// or `None` if the watchdog has to end.
+    pub(crate) fn check_head_start(&self) -> Option<Instant> {
+        let now = Instant::now();
+        let mut queue = self.0.lock();
+        queue.has_watchdog = !queue.waiting.is_empty();
+        if !queue.has_watchdog {
+            return None;
+        }
+
+        let due = queue.offered.unwrap_or(now) + HEAD_START;
+        drop(queue);
+        if now < due {
+            return Some(due);
+        }
+
+        self.wake_all();
+        Some(now + HEAD_START)
     }
 
     /// Changes the queue, and wakes its first call if the turn is free.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockManager, LockOptions, MemoryStore, ReleaseOutcome};
+use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, ReleaseOutcome};
 use test_support::{Direction, Fault, Proxy, RedisServer, quorum_url, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +22,10 @@ simulated! {
         full_server_neither_delays_nor_warns,
         drain_waits_within_its_grace,
         call_waits_for_a_quorum,
+        failed_minority_does_not_prolong_the_hold,
         call_waits_for_a_failed_memory_store,
+        later_calls_report_the_outage_and_not_contention,
+        lock_that_is_kept_after_an_outage_is_reported_as_taken,
         ticket_does_not_wait;
 }
 
@@ -192,4 +195,64 @@ async fn ticket_does_not_wait() {
 
     assert_eq!(start.elapsed(), ATTEMPT);
     assert_eq!(warnings(&log), 0);
+}
+
+/// The lock has only two votes, and one of those servers fails before it has kept the lock.
+async fn failed_minority_does_not_prolong_the_hold() {
+    let servers = [(); 3].map(|()| RedisServer::start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "0");
+    let locks = LockManager::connect(&url).await.expect("they run");
+
+    servers[2].cli(&["SET", "job", "rival", "PX", "100"]);
+    let guard = locks.acquire("job", &ONCE.hold_at_least(ms(200))).await.expect("two are free");
+    servers[1].kill();
+    drop(guard);
+
+    let next = locks.lock("job").await.expect("a majority runs");
+    assert_within(next.waited(), ms(180)..=ms(1000));
+}
+
+/// Otherwise `skip_if_locked` would skip its job in silence.
+async fn later_calls_report_the_outage_and_not_contention() {
+    let options = LockOptions::new().expire(ms(60_000));
+
+    for is_ticket in [false, true] {
+        for fail in [Proxy::refuse, Proxy::swallow] {
+            let (_server, proxy, locks) = behind_a_proxy().await;
+            let options = if is_ticket { options } else { options.hold_at_least(ms(500)) };
+            let guard = locks.acquire("job", &options).await.expect("it is free");
+
+            fail(&proxy);
+            if is_ticket {
+                guard.into_ticket().await.expect_err("the server is away");
+            } else {
+                drop(guard);
+            }
+
+            for _ in 0..10 {
+                sleep(2 * ATTEMPT).await;
+                let tried = locks.try_lock("job").await;
+                assert!(matches!(tried, Err(LockError::Backend { .. })), "{tried:?}");
+            }
+
+            proxy.cut();
+            proxy.pass();
+            drop(locks.lock("job").await.expect("the server is back"));
+        }
+    }
+}
+
+async fn lock_that_is_kept_after_an_outage_is_reported_as_taken() {
+    let (_server, proxy, locks) = behind_a_proxy().await;
+    let guard = locks.acquire("job", &ONCE).await.expect("it is free");
+
+    proxy.refuse();
+    drop(guard);
+    let outage = async {
+        sleep(ms(1500)).await;
+        proxy.pass();
+    };
+
+    let (waited, ()) = tokio::join!(biased; locks.lock("job"), outage);
+    assert!(waited.expect_err("it is kept").is_contended());
 }

@@ -6,6 +6,8 @@ mod databases;
 mod failures;
 mod identity;
 mod migration;
+mod one_shard;
+mod scripted;
 
 use std::time::Duration;
 

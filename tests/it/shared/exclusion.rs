@@ -255,7 +255,10 @@ async fn freed_permits_go_to_as_many_waiters(store: TestStore) {
     let start = Instant::now();
     held.truncate(1);
     let _all = waiters.join_all().await;
-    assert_eq!(start.elapsed(), first_script_call(&store) + round_trip(&store));
+
+    // In memory, the first permits are reserved for the other managers, so this one polls for its own.
+    let poll = if store.is_in_memory() { ms(1) } else { ms(0) };
+    assert_eq!(start.elapsed(), first_script_call(&store) + round_trip(&store) + poll);
     assert_eq!(holders(&here).await, Some((LockKind::Permit, 4)));
 }
 

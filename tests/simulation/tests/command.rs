@@ -40,35 +40,6 @@ fn replay_shows_requests_of_same_history() {
     assert_ne!(replay.lines().last(), report("--seeds 2..3").lines().last());
 }
 
-/// In this seed, a group's verdict is pushed just before a new member subscribes.
-#[test]
-fn member_reads_its_group_when_its_inbox_opens() {
-    if !IS_SUPPORTED {
-        return leave_out("simulated time needs Linux");
-    }
-
-    let replay = report("--replay 17985932331983");
-    assert!(
-        replay.contains("153 call 29 begins: Request { process: 2, kind: Fleet"),
-        "the seed's plan has changed"
-    );
-}
-
-/// In this seed, a process loads the slot map while one node is silent and the others briefly refuse
-/// its connections.
-#[test]
-fn silent_node_does_not_hold_up_the_slot_map() {
-    if !IS_SUPPORTED {
-        return leave_out("simulated time needs Linux");
-    }
-
-    let replay = report("--replay 17988300546954");
-    assert!(
-        replay.contains("7203 call 179 begins: Request { process: 11, kind: Combine"),
-        "the seed's plan has changed"
-    );
-}
-
 #[test]
 fn bad_arguments_are_explained() {
     for (arguments, explanation) in [

@@ -56,6 +56,24 @@ pub(super) struct EntryState {
     pub(super) expected: Expected,
 }
 
+impl EntryState {
+    /// Checks what must hold after each event. The seeded search needs `test-util`, so it cannot run
+    /// without these checks.
+    pub(super) fn assert_invariants(&self, entry: &KeyEntry) {
+        // A second panic would abort the process.
+        if !cfg!(any(test, feature = "test-util")) || std::thread::panicking() {
+            return;
+        }
+
+        let Self { queue, request, .. } = self;
+        assert!(queue.is_consistent(), "the phase does not fit the waiters: {queue:?}");
+        assert_eq!(queue.has_request(), request.is_some(), "{queue:?}");
+
+        let is_in_use = !queue.is_idle() || queue.has_waiters();
+        assert!(!(is_in_use && entry.is_removed()), "a queue in use has left the map: {queue:?}");
+    }
+}
+
 impl KeyEntry {
     fn new(HashedKey { hash, key, lane }: HashedKey) -> Self {
         let time = Instant::now();

@@ -14,7 +14,7 @@ use crate::{
     redis::node::link::{Link, Order, Proof},
     store::Release,
     types::{error::BackendError, key::LockKey},
-    util::{log, mutex::Mutex, warning},
+    util::{clock::Instant, log, mutex::Mutex, warning},
 };
 
 impl Quorum {
@@ -114,10 +114,12 @@ struct Outcomes {
 
 impl Outcomes {
     /// How many servers are in the requested state. A kept lock needs records, and a released one
-    /// needs their absence.
+    /// needs their absence. So does a kept lock whose time has ended, or a failed minority would
+    /// keep the manager's own callers out.
     fn done(&self, request: &ReleaseRequest) -> usize {
         let with_record = self.released + self.unknown;
-        if request.keeps.is_some() { with_record } else { with_record + self.without_record }
+        let is_kept = request.keeps.is_some_and(|until| Instant::now() < until);
+        if is_kept { with_record } else { with_record + self.without_record }
     }
 
     fn outcome(&self, request: &ReleaseRequest, majority: usize) -> Option<ReleaseOutcome> {
@@ -162,13 +164,14 @@ impl Release for ServerRelease {
 
     fn failed(&self, error: &BackendError) {
         let had_failed = mem::replace(&mut self.state.lock().has_failed, true);
-        if !had_failed {
-            let error = error.clone().at("server", self.link.server.name());
-            self.ending.update(|outcomes| {
+
+        // A repeated failure changes no count, but the time of a kept lock may have ended.
+        self.ending.update(|outcomes| {
+            if !had_failed {
                 outcomes.failing += 1;
-                outcomes.error = Some(error);
-            });
-        }
+                outcomes.error = Some(error.clone().at("server", self.link.server.name()));
+            }
+        });
     }
 
     fn complete(&self, outcome: Option<ReleaseOutcome>) {

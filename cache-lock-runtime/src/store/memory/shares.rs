@@ -41,6 +41,10 @@ impl Shares {
         }
     }
 
+    pub(super) fn holders(&self) -> usize {
+        self.holders.len()
+    }
+
     pub(super) fn is_held(&self) -> bool {
         !self.holders.is_empty()
     }
@@ -49,15 +53,16 @@ impl Shares {
         !self.is_held() && self.bar.is_none()
     }
 
-    /// Grants shares to as many tokens of the request as fit.
+    /// Grants shares to as many tokens of the request as fit, but at most to `room`.
     pub(super) fn acquire(
         &mut self,
         request: &AcquireRequest,
+        room: usize,
         label: &Option<Label>,
         sent_at: Instant,
     ) -> AcquireResponse {
         let mut count = 0;
-        for (token, expire) in request.tokens() {
+        for (token, expire) in request.tokens().take(room) {
             let share =
                 Share { token: token.clone(), ends: sent_at + expire, label: label.clone() };
             if !self.add(share) {

@@ -9,6 +9,7 @@ use crate::common::simulated::ms;
 simulated! {
     alone:
         stall_fails_no_call,
+        member_reads_its_group_when_its_inbox_opens,
         members_wait_for_a_leader_whose_record_expired_in_a_stall,
         member_that_is_cut_off_gets_its_result_under_its_enclosing_lock,
         member_gives_up_on_an_unreachable_server;
@@ -47,6 +48,32 @@ async fn stall_fails_no_call() {
         served.sort_unstable();
         assert_eq!(served, Vec::from_iter(0..60));
     }
+}
+
+/// The verdict is pushed just before a new member subscribes.
+async fn member_reads_its_group_when_its_inbox_opens() {
+    let store = TestStore::redis();
+    let shop = Shop::open();
+    let ([leader, ..], holder) = gathering(&store).await;
+    let server = server_of(&store);
+    let proxy = Proxy::start(server.port());
+    let member = connect_through(server, &proxy).await;
+
+    let of_inbox = Proxy::start(server.port());
+    of_inbox.set_both(Fault::Hold);
+    proxy.lead_to(of_inbox.port());
+
+    let first = shop.post(server, &leader, &[1], 4).await;
+    let second = shop.post(server, &member, &[2], 3).await;
+    drop(holder);
+    sold(first).await;
+    sleep(ms(10)).await;
+    assert!(!second.is_finished());
+
+    let subscribed = Instant::now();
+    of_inbox.pass();
+    assert_eq!(sold(second).await, [20]);
+    assert!(subscribed.elapsed() < ms(20), "{:?}", subscribed.elapsed());
 }
 
 async fn members_wait_for_a_leader_whose_record_expired_in_a_stall() {

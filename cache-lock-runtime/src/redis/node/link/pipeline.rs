@@ -2,7 +2,7 @@
 //! requests.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     mem,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
@@ -15,20 +15,24 @@ use super::{
     Link,
     limit::Limit,
     queue::Queued,
-    request::{Detour, Exchange, Priority, Request},
+    request::{AcquireForm, Detour, Exchange, Priority, Request},
     script_texts::{ScriptTexts, Text},
 };
 use crate::{
+    protocol::messages::{AcquireResponse, RequestKind},
     redis::{
         node::{
             failure::{Failure, is_unknown_command, names_no_script, unexpected},
             handshake::with_tls_hint,
             server::{Server, Session},
         },
-        wire::{call::Call, cluster::Redirect},
+        wire::{call::Call, cluster::Redirect, reply::read_acquired},
     },
     telemetry::metrics::Counted,
-    types::error::{BackendError, BackendErrorKind},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+    },
     util::clock::Instant,
 };
 
@@ -57,6 +61,9 @@ pub(super) struct Pipeline {
     load: usize,
     limit: Limit,
     texts: ScriptTexts,
+    /// The keys of the releases in flight that were repeated after `NOSCRIPT`, and so have lost
+    /// their place.
+    overtaken: BTreeSet<LockKey>,
     /// The total size of the single-flight values in those requests.
     bulk_bytes: usize,
     has_replied: bool,
@@ -85,6 +92,8 @@ struct Sent {
     is_in_full: bool,
     /// How often the server has not known the script's hash.
     refusals: u8,
+    /// Its part of [`Pipeline::overtaken`].
+    overtaken: Box<[LockKey]>,
     weight: usize,
     sent_at: Instant,
     timeout: Duration,
@@ -141,6 +150,7 @@ impl Pipeline {
             load: 0,
             limit: Limit::new(),
             texts: ScriptTexts::default(),
+            overtaken: BTreeSet::new(),
             bulk_bytes: 0,
             has_replied: false,
             is_behind: false,
@@ -235,6 +245,7 @@ impl Pipeline {
             call,
             is_in_full,
             refusals: 0,
+            overtaken: Box::default(),
             weight: request.weight(),
             sent_at,
             timeout: request.timeout(server.settings.attempt),
@@ -277,10 +288,28 @@ impl Pipeline {
         let lacks_evalsha = is_unknown_command(refusal);
         server.capabilities.lacks_evalsha.fetch_or(lacks_evalsha, Relaxed);
 
+        if let Some(Request::Release(all, _)) = &sent.request {
+            sent.overtaken = all.iter().map(|one| one.key().clone()).collect();
+            self.overtaken.extend(sent.overtaken.iter().cloned());
+        }
+
         sent.refusals += 1;
         let text = if lacks_evalsha { Text::Always } else { Text::after_refusals(sent.refusals) };
         sent.is_in_full = self.texts.send(&mut self.session.connection, &sent.call, text);
         self.in_flight.push_back(sent);
+    }
+
+    /// Whether a caller that tries only once has found a lock that this manager had already
+    /// released. Such a request has changed nothing, so it can be repeated behind the release.
+    fn has_overtaken_release(&self, sent: &Sent, reply: &Value) -> bool {
+        let Some(Request::Acquire(all, AcquireForm::Single)) = &sent.request else { return false };
+        let request = all[0].request();
+
+        self.overtaken.contains(&request.key)
+            && matches!(request.kind, RequestKind::New)
+            && !request.wait
+            && !sent.is_overdue
+            && matches!(read_acquired(reply, sent.sent_at), Some(AcquireResponse::Busy { .. }))
     }
 
     /// Lets the next request use a slot that the node is importing. Nothing waits for the reply.
@@ -293,6 +322,7 @@ impl Pipeline {
             call,
             is_in_full: true,
             refusals: 0,
+            overtaken: Box::default(),
             weight: 0,
             sent_at,
             timeout: server.settings.attempt,
@@ -365,6 +395,18 @@ impl Pipeline {
         {
             self.resend(sent, error, server);
             return None;
+        }
+
+        if !self.overtaken.is_empty() {
+            if reply.as_ref().is_ok_and(|reply| self.has_overtaken_release(&sent, reply)) {
+                sent.is_in_full =
+                    self.texts.send(&mut self.session.connection, &sent.call, Text::Never);
+                self.in_flight.push_back(sent);
+                return None;
+            }
+            for key in &sent.overtaken {
+                self.overtaken.remove(key);
+            }
         }
 
         self.load -= sent.weight;

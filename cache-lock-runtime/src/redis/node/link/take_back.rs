@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::{
     Link,
     calls::{Retries, Submitted},
-    release::{Ended, PAUSES},
+    release::{Ended, PAUSES, is_refusal, soon},
     request::Exchange,
     request::Priority,
 };
@@ -116,7 +116,8 @@ impl Link {
             }
 
             let until = if outcomes.is_ok() { arrived } else { expires_by };
-            self.route(tokens[0].0.as_str()).pause(&mut pauses, until).await;
+            let end = if outcomes.as_ref().is_err_and(is_refusal) { soon(until) } else { until };
+            self.route(tokens[0].0.as_str()).pause(&mut pauses, end).await;
             if Instant::now() >= until {
                 return;
             }

@@ -1,0 +1,116 @@
+//! A caller gets its turn beside a process that always wants the lock.
+
+use std::{cell::Cell, time::Duration};
+
+use cache_lock::LockManager;
+use futures_util::future::join_all;
+use test_support::{Proxy, RedisServer};
+use tokio::time::sleep;
+
+use crate::common::{
+    simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
+    timing::warm_up,
+};
+
+simulated! {
+    alone: distant_process_waits_for_at_most_two_long_sections;
+    [memory, redis]: rival_of_a_task_in_a_loop_gets_its_turn;
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Plain,
+    Retained,
+    Read,
+    Permits(usize),
+}
+
+async fn hold(locks: &LockManager, kind: Kind, body: impl Future<Output = ()>) {
+    const SERVED: &str = "it gets its turn";
+
+    let _guard: Box<dyn Send> = match kind {
+        Kind::Plain => Box::new(locks.acquire("room", &PATIENT).await.expect(SERVED)),
+        Kind::Retained => {
+            Box::new(locks.acquire("room", &PATIENT.retain(ms(50))).await.expect(SERVED))
+        }
+        Kind::Read => Box::new(locks.acquire_read("room", &PATIENT).await.expect(SERVED)),
+        Kind::Permits(limit) => {
+            Box::new(locks.acquire_permit("room", limit, &PATIENT).await.expect(SERVED))
+        }
+    };
+    body.await;
+}
+
+/// Tasks that each lock in a loop.
+struct Load {
+    locks: LockManager,
+    kind: Kind,
+    tasks: usize,
+    body: Duration,
+}
+
+impl Load {
+    /// The most sections that begin while the visitor waits, in five visits.
+    async fn sections_before(&self, visitor: &LockManager, kind: Kind) -> usize {
+        let sections = Cell::new(0);
+        let section = async || {
+            sections.set(sections.get() + 1);
+            sleep(self.body).await;
+        };
+        let task = async |_| loop {
+            hold(&self.locks, self.kind, section()).await;
+        };
+
+        let mut most = 0;
+        let visits = async {
+            for _ in 0..5 {
+                sleep(self.body * 3 / 2).await;
+                sections.set(0);
+                hold(visitor, kind, async { most = most.max(sections.get()) }).await;
+            }
+        };
+
+        tokio::select! {
+            biased;
+            _ = join_all((0..self.tasks).map(task)) => {}
+            () = visits => {}
+        }
+        most
+    }
+}
+
+async fn distant_process_waits_for_at_most_two_long_sections() {
+    for kind in [Kind::Plain, Kind::Retained, Kind::Permits(1)] {
+        for tasks in [1, 4] {
+            let server = RedisServer::start();
+            let far = Proxy::with_latency(server.port(), ms(10));
+            let locks = LockManager::connect(&server.url()).await.expect("it runs");
+            let visitor =
+                LockManager::connect(&server.url_through(far.port())).await.expect("it runs");
+            warm_up(&visitor).await;
+
+            let load = Load { locks, kind, tasks, body: ms(600) };
+            let sections = load.sections_before(&visitor, kind).await;
+            assert!(sections <= 2, "{kind:?}, {tasks} tasks: {sections} sections");
+        }
+    }
+}
+
+async fn rival_of_a_task_in_a_loop_gets_its_turn(store: TestStore) {
+    for (kind, tasks, of_visitor) in [
+        (Kind::Plain, 1, Kind::Plain),
+        (Kind::Plain, 1, Kind::Read),
+        (Kind::Read, 1, Kind::Plain),
+        (Kind::Permits(1), 1, Kind::Permits(1)),
+        (Kind::Permits(2), 2, Kind::Permits(2)),
+    ] {
+        for body in [ms(20), ms(3000)] {
+            let load = Load { locks: store.manager().await, kind, tasks, body };
+            let visitor = store.manager().await;
+
+            let sections = load.sections_before(&visitor, of_visitor).await;
+            assert!(sections <= 2 * tasks, "{kind:?} for {body:?}: {sections} sections");
+        }
+    }
+}

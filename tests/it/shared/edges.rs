@@ -1,0 +1,115 @@
+//! A single permit, and very many readers or reentrant calls.
+
+use std::{cell::Cell, future::poll_fn, pin::pin};
+
+use cache_lock::LockManager;
+use futures_util::future::join_all;
+use test_support::RedisServer;
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::common::{
+    simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore},
+    timing::warm_manager,
+    waiters::wait_until_idle,
+};
+
+simulated! {
+    without_quorum:
+        waiters_take_turns_after_the_only_permit_is_lost,
+        lock_is_free_right_after_its_forced_release;
+    alone:
+        reader_is_admitted_while_a_forced_release_is_verified,
+        dropped_lock_is_free_before_the_server_knows_the_release,
+        polls_of_reentrant_calls_grow_linearly;
+}
+
+async fn waiters_take_turns_after_the_only_permit_is_lost(store: TestStore) {
+    let locks = store.manager().await;
+    let rival = store.manager().await;
+    let lost = locks.acquire_permit("gate", 1, &PATIENT).await.expect("it is free");
+
+    let mut waiters = JoinSet::new();
+    for _ in 0..10 {
+        let (locks, rival) = (locks.clone(), rival.clone());
+        waiters.spawn(async move {
+            let permit = locks.acquire_permit("gate", 1, &PATIENT).await.expect("it is served");
+            sleep(ms(200)).await;
+
+            assert!(rival.acquire_permit("gate", 1, &ONCE).await.is_err_and(|e| e.is_contended()));
+            assert!(!permit.is_lost());
+        });
+    }
+    sleep(ms(50)).await;
+
+    locks.force_release("gate").await.expect("the store replies");
+    waiters.join_all().await;
+
+    assert!(lost.is_lost());
+    drop(lost);
+    wait_until_idle(&locks).await;
+}
+
+async fn lock_is_free_right_after_its_forced_release(store: TestStore) {
+    let locks = store.manager().await;
+
+    // Only the later rounds, with cached scripts, follow the last acquisition closely.
+    for key in ["a", "b", "c"] {
+        let _revoked = locks.lock(key).await.expect("it is free");
+        locks.force_release(key).await.expect("the store replies");
+
+        assert!(locks.try_lock(key).await.expect("the store replies").is_some());
+    }
+}
+
+/// A forced release also sends a demand, which readers take for a waiting writer.
+async fn reader_is_admitted_while_a_forced_release_is_verified() {
+    let store = TestStore::redis();
+    let (locks, operator) = (warm_manager(&store).await, warm_manager(&store).await);
+
+    let _revoked = locks.acquire_read("page", &ONCE).await.expect("it is free");
+    operator.force_release("page").await.expect("the server replies");
+    sleep(ms(1)).await;
+
+    let _next = locks.acquire_read("page", &ONCE).await.expect("no writer waits");
+}
+
+/// The release is repeated after `NOSCRIPT`, so the next acquisition overtakes it.
+async fn dropped_lock_is_free_before_the_server_knows_the_release() {
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+
+    drop(locks.acquire_permit("gate", 1, &ONCE).await.expect("it is free"));
+    let _permit = locks.acquire_permit("gate", 1, &ONCE).await.expect("it was dropped");
+
+    server.cli(&["SCRIPT", "FLUSH"]);
+    let _other = locks.acquire("other", &ONCE).await.expect("it is free");
+    drop(locks.acquire_read("page", &ONCE).await.expect("it is free"));
+    let _writer = locks.acquire("page", &ONCE).await.expect("the reader was dropped");
+}
+
+async fn polls_of_reentrant_calls(calls: usize) -> usize {
+    let locks = LockManager::in_memory();
+    let options = PATIENT.reentrant(true);
+    let polls = Cell::new(0);
+
+    let inner = async |_| {
+        let mut call = pin!(locks.run("cart", &options, async |_| sleep(ms(10)).await));
+        let counted = poll_fn(|context| {
+            polls.set(polls.get() + 1);
+            call.as_mut().poll(context)
+        });
+        counted.await.expect("it gets its turn");
+    };
+    let outer = locks.run("cart", &PATIENT, async |_| join_all((0..calls).map(inner)).await);
+    outer.await.expect("it is free");
+
+    polls.get()
+}
+
+async fn polls_of_reentrant_calls_grow_linearly() {
+    let few = polls_of_reentrant_calls(150).await;
+    let many = polls_of_reentrant_calls(1500).await;
+
+    assert!(many <= 11 * few, "{many} polls against {few}");
+}
