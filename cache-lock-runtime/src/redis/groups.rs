@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use redis::{FromRedisValue, Value};
+use tokio::time::timeout;
 
 use super::{
     RedisStore,
@@ -26,6 +27,12 @@ use crate::{
 const MEMBER: i64 = 1;
 const LEADER: i64 = 2;
 
+/// More bytes of results than this may take longer than an attempt to transfer.
+const LARGE: usize = 256 * 1024;
+
+/// The remaining lifetime, the outcomes, and whether they were left out for their size.
+type ReadReply = (i64, Vec<Option<Vec<u8>>>, bool);
+
 impl RedisStore {
     /// The callers of a running group wait for these requests, so they go ahead of new
     /// acquisitions.
@@ -38,14 +45,35 @@ impl RedisStore {
         let give_up = Instant::now() + link.server.settings.attempt;
         let reply = link.call(call, Priority::Release, give_up).await?;
 
-        // The reply may contain users' data, so the error does not quote it.
-        T::from_redis_value(reply.value).map_err(|_| {
-            BackendError::new(
-                BackendErrorKind::Unavailable,
-                "unexpected response to a group script",
-            )
-        })
+        decode(reply.value)
     }
+
+    /// Waits for the reply even if it is overdue, since a retry would be just as slow. The link
+    /// moves its other requests to a new connection meanwhile.
+    async fn transfer<T: FromRedisValue>(
+        &self,
+        fleet: &Fleet,
+        call: Call,
+    ) -> Result<T, BackendError> {
+        let link = self.link(&fleet.key);
+        let attempt = link.server.settings.attempt;
+        let submitted = link.submit_call(call, Priority::Release, attempt);
+
+        let mut reply = link.wait_for(&submitted, Instant::now() + attempt).await.reply;
+        if matches!(reply, Err(Failure::Overdue(_))) {
+            let latest = link.server.settings.longest_flight();
+            reply = timeout(latest, submitted.exchange()).await.map_or(reply, |late| late.reply);
+        }
+
+        decode(reply.map_err(Failure::into_error)?)
+    }
+}
+
+/// The reply may contain users' data, so the error does not quote it.
+fn decode<T: FromRedisValue>(reply: Value) -> Result<T, BackendError> {
+    T::from_redis_value(reply).map_err(|_| {
+        BackendError::new(BackendErrorKind::Unavailable, "unexpected response to a group script")
+    })
 }
 
 impl Groups for RedisStore {
@@ -110,7 +138,19 @@ impl Groups for RedisStore {
         group: &'a str,
         verdict: &'a ByParcel,
     ) -> Response<'a, ()> {
-        Box::pin(self.for_group(fleet, Call::finish_group(fleet, group, verdict)))
+        Box::pin(async move {
+            let bytes: usize = verdict.iter().map(|(_, outcome)| outcome.len()).sum();
+            if bytes <= LARGE {
+                return self.for_group(fleet, Call::finish_group(fleet, group, verdict)).await;
+            }
+
+            // A small write goes first, so that no retry sends the results in vain during an outage.
+            self.renew(fleet, group).await?;
+
+            let mut call = Call::finish_group(fleet, group, verdict);
+            call.needs_text = true;
+            self.transfer(fleet, call).await
+        })
     }
 
     fn read<'a>(
@@ -120,8 +160,12 @@ impl Groups for RedisStore {
         parcels: &'a [String],
     ) -> Response<'a, GroupState> {
         Box::pin(async move {
-            let (remaining, outcomes): (i64, Vec<Option<Vec<u8>>>) =
-                self.for_group(fleet, Call::read_group(fleet, group, parcels)).await?;
+            let read = |most_bytes| Call::read_group(fleet, group, parcels, most_bytes);
+            let (remaining, outcomes, _) =
+                match self.for_group::<ReadReply>(fleet, read(LARGE)).await? {
+                    (.., true) => self.transfer(fleet, read(usize::MAX)).await?,
+                    whole => whole,
+                };
 
             let remaining = u64::try_from(remaining).ok().map(Duration::from_millis);
             let is_done = outcomes.len() == parcels.len();

@@ -3,6 +3,7 @@
 mod backlog;
 mod failures;
 mod input;
+mod leaders;
 mod outages;
 
 use std::{
@@ -148,6 +149,12 @@ fn is_group_failed(sold: &Sold, text: &str) -> bool {
 fn open_group(server: &RedisServer) -> String {
     let pointer = server.cli(&["KEYS", "stock:{stock:7}:sell-v1*.open:result"]);
     server.cli(&["GET", &pointer])
+}
+
+async fn refuse_writes(server: &RedisServer, time: Duration) {
+    server.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    sleep(time).await;
+    server.cli(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
 }
 
 async fn connect_through(server: &RedisServer, proxy: &Proxy) -> LockManager {

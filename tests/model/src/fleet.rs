@@ -65,6 +65,8 @@ pub enum Shortcut {
     RecordIsNotRestored,
     /// A verdict expires as soon as the record of a silent leader.
     ShortVerdict,
+    /// A member's read succeeds, and counts as the leader's silence, while the server refuses writes.
+    ReadNeedsNoWrite,
 }
 
 /// The configuration.
@@ -142,6 +144,8 @@ pub enum FleetAction {
     ExpirePointer,
     /// The server stalls until the records without a verdict have expired.
     Stall,
+    /// The server refuses writes until those records have expired, and this member keeps reading.
+    RefuseWrites(usize),
     /// The replica copies the server's data, and receives no later writes.
     Replicate,
     /// The server and the replica swap roles.
@@ -162,6 +166,7 @@ impl FleetAction {
             || matches!(
                 self,
                 Self::Stall
+                    | Self::RefuseWrites(_)
                     | Self::JoinWithoutReply(_)
                     | Self::TakeWithoutReply(_)
                     | Self::FinishWithoutReply(_)
@@ -249,6 +254,8 @@ impl FleetModel {
             actions.push(FleetAction::Read(call));
             return;
         }
+
+        actions.push(FleetAction::RefuseWrites(call));
 
         // The model assumes that a live leader reaches the server in time if its members do.
         let stays_missing = is_missing && self.takes(Shortcut::RecordIsNotRestored);

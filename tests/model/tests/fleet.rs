@@ -50,6 +50,7 @@ fn each_shortcut_has_a_counterexample() {
         (Shortcut::VerdictIsNotRetried, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::RecordIsNotRestored, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::ShortVerdict, ONE_FAULT, NO_NEEDLESS_FAILURE),
+        (Shortcut::ReadNeedsNoWrite, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::MemberNeverGivesUp, ONE_FAULT, CALLS_END),
     ];
 

@@ -1,6 +1,10 @@
 //! Items and results as JSON. A parcel and its outcome have one line for each call.
 
+#[cfg(test)]
+mod tests;
+
 use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 
 use crate::util::fingerprint::{fingerprint, why_changed};
 
@@ -30,6 +34,21 @@ pub(super) fn encode<T: Json>(value: &T) -> Result<String, String> {
         return Err(why_changed(&line));
     }
     Ok(line)
+}
+
+/// Returns `None` if this build cannot read the line, or would drop, add or change a field.
+///
+/// It encodes the value again, since a deserializer does not see the fields that are ignored inside
+/// `flatten` or a tagged enum.
+pub(super) fn decode_whole<T: Json>(line: &[u8]) -> Option<T> {
+    let value = serde_json::from_slice(line).ok()?;
+    let again = serde_json::to_vec(&value).ok()?;
+
+    // A map or a set may have another order now.
+    let unordered = |json| fingerprint(&serde_json::from_slice::<Value>(json).ok()?).ok();
+    let is_whole = again == line || unordered(&again)? == unordered(line)?;
+
+    is_whole.then_some(value)
 }
 
 fn text(error: serde_json::Error) -> String {

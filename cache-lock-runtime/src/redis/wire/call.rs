@@ -52,8 +52,9 @@ pub(crate) struct Call {
     pub(crate) command: Cmd,
     /// An error inside the response is that of one lock, and the script may have acquired others.
     pub(crate) may_fail_in_part: bool,
-    /// Its reply may be lost, so it must work without a `NOSCRIPT` reply first.
-    pub(crate) is_take_back: bool,
+    /// It must work without a `NOSCRIPT` reply first: the reply to a take-back may be lost, and a
+    /// large call is too slow to repeat.
+    pub(crate) needs_text: bool,
     /// The number of locks, as a measure of the server's work.
     pub(crate) weight: usize,
     /// The size of the value that it writes or reads, and otherwise 0.
@@ -77,7 +78,7 @@ impl Call {
             script: None,
             command,
             may_fail_in_part: false,
-            is_take_back: false,
+            needs_text: false,
             weight: 1,
             bulk_bytes: 0,
             first_key: None,

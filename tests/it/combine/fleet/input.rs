@@ -7,6 +7,7 @@ simulated! {
         changed_item_runs_locally_and_changed_result_is_an_error,
         changed_result_fails_only_its_own_member,
         parcel_of_another_type_is_returned,
+        parcel_with_an_unknown_field_is_returned,
         only_calls_of_one_function_share_a_group,
         result_that_changes_its_type_is_not_blamed_on_nan;
 }
@@ -72,6 +73,34 @@ async fn parcel_of_another_type_is_returned() {
         ["cl2:other.1.0:1", "cl2:other.1.0:2"].map(|id| server.cli(&["HGET", &group, id])),
         ["", "[20]"]
     );
+}
+
+async fn parcel_with_an_unknown_field_is_returned() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Order {
+        buyer: u32,
+    }
+
+    #[cache_lock(prefix = "stock", key = "7", combine = orders, fleet = "sell-v1", with = locks)]
+    async fn sell_one_each(#[lock_shared] locks: LockManager, orders: Vec<Order>) -> Sold {
+        Ok(orders.iter().map(|order| order.buyer).collect())
+    }
+
+    let store = TestStore::redis();
+    let ([leader, ..], holder) = gathering(&store).await;
+    let server = server_of(&store);
+    let call = tokio::spawn(sell_one_each(leader.clone(), vec![Order { buyer: 1 }]));
+    wait_for_room(server, 999).await;
+
+    let group = format!("stock:{{stock:7}}:{}.group:result", open_group(server));
+    let [newer, same] = ["cl2:other.1.0:1", "cl2:other.1.0:2"];
+    server.cli(&["HSET", &group, newer, r#"26 [{"buyer":2,"quantity":3}]"#]);
+    server.cli(&["HSET", &group, same, r#"39 [{"buyer":3}]"#]);
+
+    drop(holder);
+    sold(call).await;
+    wait_until_idle(&leader).await;
+    assert_eq!([newer, same].map(|id| server.cli(&["HGET", &group, id])), ["", "[3]"]);
 }
 
 #[cache_lock(prefix = "twin", combine = items, fleet = "twin", with = locks, options = PATIENT)]

@@ -9,6 +9,7 @@ use crate::common::simulated::ms;
 simulated! {
     alone:
         stall_fails_no_call,
+        refused_writes_fail_no_call,
         member_reads_its_group_when_its_inbox_opens,
         members_wait_for_a_leader_whose_record_expired_in_a_stall,
         member_that_is_cut_off_gets_its_result_under_its_enclosing_lock,
@@ -17,8 +18,22 @@ simulated! {
 
 const STALL: Duration = Duration::from_secs(7);
 
-/// The stall begins in each millisecond of a group's life.
 async fn stall_fails_no_call() {
+    assert_no_call_fails(async |_, proxy| {
+        proxy.set_both(Fault::Hold);
+        sleep(STALL).await;
+        proxy.pass();
+    })
+    .await;
+}
+
+/// The members can still read, but their leader can neither renew nor finish its group.
+async fn refused_writes_fail_no_call() {
+    assert_no_call_fails(async |server, _| refuse_writes(server, ms(8000)).await).await;
+}
+
+/// The outage begins in each millisecond of a group's life.
+async fn assert_no_call_fails(outage: impl AsyncFn(&RedisServer, &Proxy)) {
     for begins in 0..24 {
         let server = RedisServer::start();
         let proxy = Proxy::start(server.port());
@@ -39,9 +54,7 @@ async fn stall_fails_no_call() {
         }
 
         sleep(ms(20 + begins)).await;
-        proxy.set_both(Fault::Hold);
-        sleep(STALL).await;
-        proxy.pass();
+        outage(&server, &proxy).await;
         calls.join_all().await;
 
         let mut served = shop.groups().concat();

@@ -95,6 +95,12 @@ impl FleetState {
                 self.server.restore(group);
             }
             FleetAction::Stall => self.server.stall(model),
+            FleetAction::RefuseWrites(member) => {
+                self.server.stall(model);
+                if model.takes(Shortcut::ReadNeedsNoWrite) {
+                    self.calls[member].phase = Phase::Ended(Outcome::GaveUp);
+                }
+            }
             FleetAction::TimeOut(call) => {
                 let group = self.led_group(call)?;
                 self.pending.insert(group, Verdict::new());

@@ -273,14 +273,14 @@ impl Pipeline {
             return Text::Always;
         }
         // The text in flight may go to another shard.
-        if call.is_take_back && capabilities.sharding.may_be_proxy() {
+        if call.needs_text && capabilities.sharding.may_be_proxy() {
             return Text::Always;
         }
 
         // A restarted server knows no script, and a holder should learn of its loss in one round
         // trip.
         let may_be_unknown = !self.has_replied && priority == Priority::Urgent;
-        if may_be_unknown || call.is_take_back { Text::UnlessInFlight } else { Text::Never }
+        if may_be_unknown || call.needs_text { Text::UnlessInFlight } else { Text::Never }
     }
 
     /// Repeats a request whose script the server does not know.

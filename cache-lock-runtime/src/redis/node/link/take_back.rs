@@ -68,7 +68,7 @@ impl Link {
         }
 
         let mut call = Call::release_any(&tokens, self.server.capabilities.rights());
-        call.is_take_back = true;
+        call.needs_text = true;
         let first = self.submit_call(call, Priority::Urgent, settings.attempt);
 
         let link = Arc::clone(self);

@@ -57,9 +57,14 @@ impl Call {
         call
     }
 
-    pub(crate) fn read_group(fleet: &Fleet, id: &str, parcels: &[String]) -> Self {
+    pub(crate) fn read_group(
+        fleet: &Fleet,
+        id: &str,
+        parcels: &[String],
+        most_bytes: usize,
+    ) -> Self {
         let mut call = Self::new(&script::GROUP_READ, 1);
-        call.arg(group(fleet, id)).arg(parcels);
+        call.arg(group(fleet, id)).arg(most_bytes).arg(parcels);
         call
     }
 }
