@@ -117,6 +117,6 @@ async fn main() -> Result<(), Error> {
     println!("sold {sold}, repeated {repeated}, refused {refused}, transactions {groups}");
 
     // Waits for sales that are still running, and for their releases.
-    locks.drain(Duration::from_secs(80)).await;
+    locks.drain(Duration::from_secs(25)).await;
     Ok(())
 }

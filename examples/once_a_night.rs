@@ -15,7 +15,7 @@ use cache_lock::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The lease survives a stall of Redis of 45 s.
+/// The lease survives an outage of Redis of 35 s.
 const LOCK: LockOptions = LockOptions::new().timeout(HOUR).expire(Duration::from_secs(70));
 
 /// The recorded result outlasts the last call for its night, even one at a restart a day later. If

@@ -1,7 +1,7 @@
 //! Writes to standard error, in order.
 //!
 //! Standard error may be a full pipe. A warning therefore goes through a thread of its own, so that
-//! it blocks neither the renewals nor the reports to the watchdog.
+//! it does not block the reports to the watchdog.
 
 use std::{
     io::{self, Write as _},

@@ -103,6 +103,9 @@ fn switches(args: &Args, crate_path: &CratePath) -> Vec<Setter> {
     if args.reentrant.is_some() {
         setters.push(("reentrant", boolean(true)));
     }
+    if args.cancel_on_drop.or(args.finish_on_drop).is_some() || args.fleet.is_some() {
+        setters.push(("has_on_drop", boolean(true)));
+    }
 
     if let Some(on_lost) = args.on_lost {
         let cache_lock = crate_path.at(site);

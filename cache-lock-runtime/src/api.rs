@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 pub(crate) mod blocking;
 pub(crate) mod body;
 pub(crate) mod deprecated;
+mod dropped_body;
 pub(crate) mod guard;
 pub(crate) mod lock_set;
 pub(crate) mod manager;

@@ -97,7 +97,8 @@ impl LockManager {
     ///
     /// A recorded flight computes only after a successful read of the record under the lock. If
     /// that read fails until the timeout, the call fails with [`LockError::Backend`]. During an
-    /// outage, the write of the value is retried while the lease lasts, for at most `timeout`.
+    /// outage, the write of the value is retried while the lease lasts, for at most one `expire`.
+    /// The call waits for that no longer than `timeout`.
     ///
     /// A value that cannot be recorded is still returned, and a warning is logged. A value that
     /// does not survive a JSON round trip, such as NaN or `Some(None)`, is kept in its process for

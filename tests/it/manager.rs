@@ -2,6 +2,8 @@
 
 mod enter;
 mod extremes;
+#[cfg(feature = "serde")]
+mod floods;
 mod forced;
 mod input;
 mod label;
@@ -17,3 +19,4 @@ mod runtimes;
 mod scope;
 mod shutdown;
 mod tracing;
+mod warnings;

@@ -179,7 +179,7 @@ async fn lost_lease_does_not_affect_others_in_its_batch() {
     .await;
 }
 
-/// The server is unreachable for less than a lease, and each failed renewal is logged.
+/// The server is unreachable for less than a lease, and the first failed renewal is logged.
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_survive_a_short_outage() {
     install_panicking_subscriber();
@@ -196,8 +196,7 @@ async fn leases_survive_a_short_outage() {
         }
         proxy.refuse();
         proxy.cut();
-        // Each lease logs a warning when its renewal fails.
-        wait_until("all of them have failed", || warnings("outage:") >= 50);
+        wait_until("the renewals have failed", || warnings("outage:") > 0);
         proxy.pass();
         tokio::time::sleep(Duration::from_secs(7)).await;
         assert_eq!(guards.iter().filter(|guard| guard.is_lost()).count(), 0, "of 50");
@@ -221,8 +220,7 @@ async fn failed_release_is_retried() {
         drop(dropped);
         released.release().await.expect_err("the server is gone");
         locks.acquire("not acquired", &options).await.expect_err("the server is gone");
-        // Each release logs one warning that it will be retried.
-        wait_until("both have failed", || warnings("dropped") + warnings("released") >= 2);
+        wait_until("a failure is logged", || warnings("dropped") + warnings("released") > 0);
         proxy.pass();
         wait_until("both are free", || server.cli(&["EXISTS", "dropped", "released"]) == "0");
         wait_until("no key remains", || locks.in_hand().keys == 0);

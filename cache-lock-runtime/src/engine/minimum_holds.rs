@@ -14,7 +14,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
     },
-    util::{clock::Instant, log, warning},
+    util::{clock::Instant, log, throttle::Kind, warning},
 };
 
 type Outcome = Result<ReleaseOutcome, BackendError>;
@@ -46,7 +46,7 @@ impl MinimumHolds {
         driver.spawn(async move {
             let outcome = last_outcome(&watched, &timers, give_up).await;
             if Instant::now() < until {
-                report(&key, &outcome);
+                report(&timers, &key, &outcome);
             }
 
             drop(pending);
@@ -62,9 +62,9 @@ impl MinimumHolds {
     }
 
     /// Reports the requests that are still pending, since the process is about to exit.
-    pub(crate) fn report_pending(&self) {
+    pub(crate) fn report_pending(&self, driver: &Driver) {
         for key in self.pending.unleased_keys() {
-            warn(&key, "the manager shuts down before the server has responded");
+            warn(driver, &key, "the manager shuts down before the server has responded");
         }
     }
 }
@@ -88,18 +88,22 @@ fn has_kept(error: &BackendError) -> bool {
     error.kind() == BackendErrorKind::OutOfMemory
 }
 
-fn report(key: &LockKey, outcome: &Outcome) {
+fn report(driver: &Driver, key: &LockKey, outcome: &Outcome) {
     match outcome {
         Ok(ReleaseOutcome::Released) => {}
         Ok(ReleaseOutcome::AlreadyExpired | ReleaseOutcome::Unknown) => {
-            warn(key, "the server no longer has the lock");
+            warn(driver, key, "the server no longer has the lock");
         }
         Err(error) if has_kept(error) => {}
-        Err(error) => warn(key, &error.to_string()),
+        Err(error) => warn(driver, key, &error.to_string()),
     }
 }
 
-fn warn(key: &LockKey, error: &str) {
+fn warn(driver: &Driver, key: &LockKey, error: &str) {
+    if !driver.warnings().admit(Kind::named(warning::NOT_KEPT, "unconfirmed minimum holds"), key) {
+        return;
+    }
+
     log::warn!(
         warning = warning::NOT_KEPT, %key, error,
         "`hold_at_least` is not confirmed, so the job may run again before that time has passed"

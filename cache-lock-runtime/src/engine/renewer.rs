@@ -24,7 +24,7 @@ use crate::{
     },
     util::{
         catch_panic::catch_panic, clock::Instant, log, mutex::Mutex, seams::HashMap,
-        signal::Signal, timer_queue::TimerQueue, warning,
+        signal::Signal, throttle::Kind, timer_queue::TimerQueue, warning,
     },
 };
 
@@ -333,7 +333,7 @@ impl Renewer {
                 let needs_check = renewal.unchecked_since.is_some();
                 drop(renewal);
 
-                warn_of_long_hold(lease, sent_at);
+                warn_of_long_hold(&self.driver, lease, sent_at);
                 if lease.state().is_active() {
                     let due = if needs_check { Instant::now() } else { next_due(lease) };
                     self.enter_for(lease, due);
@@ -369,7 +369,9 @@ impl Renewer {
 
             self.counts.renewed(&lease.key, false);
             let was_failing = mem::replace(&mut lease.renewal.lock().is_failing, true);
-            if !was_failing {
+            if !was_failing
+                && self.driver.warnings().admit(Kind::new("failed renewals"), &lease.key)
+            {
                 let left = lease.deadline() - now;
                 log::warn!(
                     key = %lease.key, %error, ?left, "lock not renewed yet; trying again"
@@ -483,7 +485,7 @@ fn extension(lease: &Lease, now: Instant) -> Extension {
     extension
 }
 
-fn warn_of_long_hold(lease: &Lease, now: Instant) {
+fn warn_of_long_hold(driver: &Driver, lease: &Lease, now: Instant) {
     let held = now - lease.acquired();
     let span = lease.settings.expire.saturating_mul(LONG_HOLD);
     let spans = u32::try_from(held.as_nanos() / span.as_nanos().max(1)).unwrap_or(u32::MAX);
@@ -493,7 +495,9 @@ fn warn_of_long_hold(lease: &Lease, now: Instant) {
     renewal.long_holds = renewal.long_holds.max(spans);
     drop(renewal);
 
-    if is_due && lease.settings.max_hold.is_none() && !lease.settings.is_term {
+    let is_intended = lease.settings.max_hold.is_some() || lease.settings.is_term;
+    let kind = Kind::named(warning::LONG_HOLD, "long holds");
+    if is_due && !is_intended && driver.warnings().admit(kind, &lease.key) {
         log::warn!(
             warning = warning::LONG_HOLD, key = %lease.key, fence = lease.fence(), ?held,
             "lock held for a long time and still being renewed; set `max_hold` to limit this, or to `Duration::MAX` if it is intended"

@@ -14,7 +14,10 @@ use mongodb::{
 pub use self::abort::Abort;
 use self::{abort::Cause, attempts::Attempts, cleanup::SessionGuard};
 use super::transient;
-use crate::{api::guard::LockGuard, types::key::LockKey, util::log};
+use crate::{
+    api::guard::LockGuard,
+    util::{log, throttle::Kind},
+};
 
 impl LockGuard {
     /// Runs `body` in a MongoDB transaction, and commits it with the write concern `majority`.
@@ -81,8 +84,8 @@ impl LockGuard {
         let transaction = guard.session().start_transaction().write_concern(write_concern);
         let transaction = transaction.selection_criteria(ReadPreference::Primary.into());
 
-        let context = (body, Attempts::default(), self.key());
-        let retried = transaction.and_run(context, |session, (body, attempts, key)| {
+        let context = (body, Attempts::default(), self);
+        let retried = transaction.and_run(context, |session, (body, attempts, lock)| {
             Box::pin(async move {
                 attempts.check()?;
                 load_balanced::report_limits(session);
@@ -105,7 +108,7 @@ impl LockGuard {
                     }
                     Err(Abort(Cause::Final(error))) => {
                         if had_transient_error {
-                            warn_of_hidden_error(key);
+                            warn_of_hidden_error(lock);
                         }
 
                         // It fails only if the body has ended the transaction itself.
@@ -122,7 +125,12 @@ impl LockGuard {
     }
 }
 
-fn warn_of_hidden_error(key: &LockKey) {
+fn warn_of_hidden_error(lock: &LockGuard) {
+    let key = lock.key();
+    if !lock.manager().driver.warnings().admit(Kind::new("transactions that hid an error"), key) {
+        return;
+    }
+
     log::warn!(
         %key,
         "a MongoDB transaction was not retried, because its body hid a transient error in another \

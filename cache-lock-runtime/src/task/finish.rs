@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     api::body::Guards,
+    driver::Driver,
     engine::{reentry::Reentry, scope},
     types::{
         error::{LockError, LostReason},
@@ -41,8 +42,9 @@ where
     let bodies = enclosing.iter().map(Reentry::body).cloned().collect();
 
     let key = first(&guard).key().clone();
+    let driver = Arc::clone(&first(&guard).manager().driver);
     let slot = Arc::new(Slot::default());
-    let receiver = Caller { key, error_of, slot: Some(Arc::clone(&slot)) };
+    let receiver = Caller { driver, key, error_of, slot: Some(Arc::clone(&slot)) };
 
     let context = CallContext { bodies, ..CallContext::current() };
     runtime.spawn(Section { guard, enclosing, receiver }.task(context, body));
@@ -51,6 +53,7 @@ where
 }
 
 struct Caller<R: Send + 'static> {
+    driver: Arc<Driver>,
     key: LockKey,
     error_of: fn(&R) -> Option<String>,
     /// `None` after the delivery.
@@ -68,7 +71,7 @@ impl<R: Send> Receiver for Caller<R> {
         };
 
         if let Some(slot) = self.slot.take() {
-            let failure = reason.map(|reason| Failure::new(&self.key, reason));
+            let failure = reason.map(|reason| Failure::new(&self.driver, &self.key, reason));
             slot.put(Delivery { outcome, failure });
         }
     }

@@ -10,8 +10,12 @@ use std::{
 };
 
 use crate::{
+    driver::Driver,
     types::{error::LockError, key::LockKey},
-    util::log,
+    util::{
+        log,
+        throttle::{Kind, Throttle},
+    },
 };
 
 pub(crate) enum Outcome<R> {
@@ -45,17 +49,20 @@ pub(crate) struct Failure {
     key: LockKey,
     reason: String,
     is_received: AtomicBool,
+    warnings: Arc<Throttle>,
 }
 
 impl Failure {
-    pub(crate) fn new(key: &LockKey, reason: String) -> Arc<Self> {
-        Arc::new(Self { key: key.clone(), reason, is_received: AtomicBool::new(false) })
+    pub(crate) fn new(driver: &Driver, key: &LockKey, reason: String) -> Arc<Self> {
+        let warnings = Arc::clone(driver.warnings());
+        Arc::new(Self { key: key.clone(), reason, is_received: AtomicBool::new(false), warnings })
     }
 }
 
 impl Drop for Failure {
     fn drop(&mut self) {
-        if !*self.is_received.get_mut() {
+        let kind = Kind::new("sections that failed without a caller");
+        if !*self.is_received.get_mut() && self.warnings.admit(kind, &self.key) {
             log::warn!(key = %self.key, error = %self.reason, "a critical section failed, and no caller received the failure");
         }
     }

@@ -2,15 +2,28 @@
 //! program.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 use super::metrics::{Counted, LockMetrics, Prefix};
 use crate::{
     protocol::effects::LeaseEvent,
-    types::{error::LostReason, key::LockKey, kind::LockKind, lease::Lease},
-    util::clock::Instant,
+    types::{
+        error::LostReason,
+        key::LockKey,
+        kind::LockKind,
+        lease::{CAUSES_OF_LOSS, Lease},
+    },
+    util::{
+        clock::Instant,
+        log,
+        throttle::{Kind, Throttle},
+        warning,
+    },
 };
 
 /// Counters of a manager's activity, returned by [`LockManager::stats`](crate::LockManager::stats).
@@ -63,10 +76,11 @@ pub(crate) struct Counts {
     pub(crate) went_local: AtomicU64,
     lease_events: [AtomicU64; LeaseEvent::COUNT],
     pub(super) metrics: LockMetrics,
+    warnings: Arc<Throttle>,
 }
 
 impl Counts {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(warnings: Arc<Throttle>) -> Self {
         Self {
             acquired: AtomicU64::new(0),
             contended: AtomicU64::new(0),
@@ -78,6 +92,7 @@ impl Counts {
             went_local: AtomicU64::new(0),
             lease_events: Default::default(),
             metrics: LockMetrics::new(),
+            warnings,
         }
     }
 
@@ -149,6 +164,20 @@ impl Counts {
         let is_new = lease.mark_counted();
         if is_new {
             self.lost(&lease.key, reason);
+            self.warn_of_loss(lease, reason);
+        }
+    }
+
+    fn warn_of_loss(&self, lease: &Lease, reason: LostReason) {
+        const KIND: Kind = Kind::named(warning::LOCK_LOST, "lost locks");
+
+        // A shutdown logs one warning for all of its losses.
+        let key = &lease.key;
+        if reason != LostReason::ShutDown && self.warnings.admit(KIND, key) {
+            let fence = lease.fence();
+            let held = lease.acquired().elapsed();
+            let advice = (reason == LostReason::Gone).then_some(CAUSES_OF_LOSS);
+            log::warn!(warning = warning::LOCK_LOST, %key, fence, ?held, advice, "lock lost: {reason}");
         }
     }
 

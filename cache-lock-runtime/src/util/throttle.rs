@@ -1,32 +1,109 @@
-//! Limits the rate of a warning that each call could cause.
+//! Limits the warnings that each lock or call could cause, so that an outage does not flood the log.
+//!
+//! The first warning of a kind is logged in full. Those of the next [`INTERVAL`] are only counted,
+//! and one summary follows at its end.
 
-use std::{mem, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
-use super::{clock::Instant, mutex::Mutex};
+use tokio::{sync::Notify, time::sleep};
+
+use super::{clock::Instant, log, mutex::Mutex, warning};
 
 const INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const MAX_LOGGED_KEYS: usize = 100;
+
+/// A kind of warning. Each is limited separately, so that a frequent one hides no other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Kind {
+    /// What the summary counts, in the plural.
+    subject: &'static str,
+    /// The value of the field `warning`.
+    name: Option<&'static str>,
+}
+
+impl Kind {
+    pub(crate) const fn new(subject: &'static str) -> Self {
+        Self { subject, name: None }
+    }
+
+    pub(crate) const fn named(name: &'static str, subject: &'static str) -> Self {
+        Self { subject, name: Some(name) }
+    }
+
+    /// An operator needs these keys, since their work may have overlapped or may repeat.
+    fn lists_keys(self) -> bool {
+        matches!(self.name, Some(warning::LOCK_LOST | warning::NOT_KEPT | warning::NOT_RECORDED))
+    }
+}
 
 #[derive(Debug, Default)]
-pub(crate) struct Throttle(Mutex<State>);
+pub(crate) struct Throttle {
+    intervals: Mutex<BTreeMap<Kind, Interval>>,
+    begun: Notify,
+}
 
-#[derive(Debug, Default)]
-struct State {
-    last_logged: Option<Instant>,
+#[derive(Debug)]
+struct Interval {
+    end: Instant,
     unlogged: u64,
+    keys: BTreeSet<String>,
 }
 
 impl Throttle {
-    /// Notes an event. If it is to be logged, returns how many were left out since the last one.
-    pub(crate) fn admit(&self) -> Option<u64> {
-        let now = Instant::now();
-        let mut state = self.0.lock();
+    /// Counts a warning. Returns true if the caller has to log it.
+    pub(crate) fn admit(&self, kind: Kind, key: &impl ToString) -> bool {
+        let mut intervals = self.intervals.lock();
 
-        if state.last_logged.is_some_and(|last| now < last + INTERVAL) {
-            state.unlogged += 1;
-            return None;
+        let Some(interval) = intervals.get_mut(&kind) else {
+            let end = Instant::now() + INTERVAL;
+            intervals.insert(kind, Interval { end, unlogged: 0, keys: BTreeSet::new() });
+            self.begun.notify_one();
+            return true;
+        };
+
+        interval.unlogged += 1;
+        if kind.lists_keys() && interval.keys.len() < MAX_LOGGED_KEYS {
+            interval.keys.insert(key.to_string());
         }
+        false
+    }
 
-        state.last_logged = Some(now);
-        Some(mem::take(&mut state.unlogged))
+    /// Logs each summary when it is due. It runs on the driver, and never returns.
+    pub(crate) async fn run(&self) {
+        loop {
+            let next = self.intervals.lock().values().map(|interval| interval.end).min();
+            match next {
+                Some(end) => sleep(end - Instant::now()).await,
+                None => self.begun.notified().await,
+            }
+
+            self.summarize(Instant::now());
+        }
+    }
+
+    /// Logs all summaries now, since the process may be about to exit.
+    pub(crate) fn flush(&self) {
+        self.summarize(Instant::FAR);
+    }
+
+    fn summarize(&self, until: Instant) {
+        let mut intervals = self.intervals.lock();
+        let (ended, running) =
+            mem::take(&mut *intervals).into_iter().partition(|(_, interval)| interval.end <= until);
+        *intervals = running;
+        drop(intervals);
+
+        for (kind, Interval { unlogged, keys, .. }) in ended {
+            if unlogged == 0 {
+                continue;
+            }
+
+            let keys = kind.lists_keys().then(|| Vec::from_iter(keys).join(", "));
+            log::warn!(warning = kind.name, unlogged, keys, "further {}", kind.subject);
+        }
     }
 }

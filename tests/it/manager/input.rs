@@ -241,6 +241,9 @@ async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
         // Many retries fail meanwhile.
         locks.acquire("other", &PATIENT.timeout(ms(300))).await.expect_err("it is down");
         server.restart(Data::Keep);
+
+        // Within this time, a further outage would only be counted.
+        tokio::time::sleep(ms(10_000)).await;
         assert_eq!(warnings(), outage);
     }
 

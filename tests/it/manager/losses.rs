@@ -86,5 +86,5 @@ async fn each_loss_counts_but_few_are_logged() {
     assert_eq!(locks.stats().lost, 101);
     let unlogged =
         Vec::from_iter(warnings(&log).iter().map(|log| log.field("unlogged").to_owned()));
-    assert_eq!(unlogged, ["0", "99"]);
+    assert_eq!(unlogged, ["", "99", ""]);
 }

@@ -104,6 +104,35 @@ async fn calls_count_by_their_outcomes(store: TestStore) {
     assert_eq!(of_locks, expected);
 }
 
+/// A nightly job reads its record first, so in an outage it sends no other request.
+#[cfg(feature = "serde")]
+#[test]
+fn failed_reads_count_as_failed_requests_in_each_minute() {
+    const FAILED: &str = "cache_lock_failed_requests_total{prefix=job}";
+
+    for fail in [RedisServer::kill, RedisServer::stop] {
+        crate::common::simulated::simulate(async {
+            let recorder = recorder();
+            let _local = set_default_local_recorder(&recorder);
+            let server = RedisServer::start();
+            let locks = LockManager::connect(&server.url()).await.expect("it runs");
+            let day = ms(86_400_000);
+            let nightly = cache_lock::SingleFlight::new().lock(PATIENT.timeout(day)).record(day);
+
+            fail(&server);
+            tokio::spawn(async move {
+                locks.single_flight("job:1", &nightly, async || Ok::<_, ()>(1)).await
+            });
+
+            for _ in 0..3 {
+                let before = number(&recorder, FAILED);
+                sleep(ms(60_000)).await;
+                assert!(number(&recorder, FAILED) > before);
+            }
+        });
+    }
+}
+
 async fn set_counts_as_one_call(store: TestStore) {
     let holder = store.manager().await;
     let last = holder.acquire("job:3", &PATIENT).await.expect("it is free");

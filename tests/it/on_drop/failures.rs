@@ -90,7 +90,9 @@ async fn failure_is_logged_only_if_no_caller_receives_it() {
             job.finish("unheard").await;
             assert_eq!(logged(), 1);
 
-            let parked = start().await;
+            // The first manager would only count a repeated warning.
+            let job = Job::new(TestStore::memory().manager().await, PATIENT);
+            let parked = job.start(function(Arc::clone(&job), panics)).await;
             job.finish("unheard").await;
             drop(parked);
             assert_eq!(logged(), 2);

@@ -7,7 +7,10 @@ use cache_lock::{LockKey, LockManager, LostReason};
 use futures_util::future::try_join_all;
 use test_support::{Data, Process, RedisServer, Reply, TempDir, free_port, wait_until};
 
-use crate::common::store::{PATIENT, guarded};
+use crate::common::{
+    log::Log,
+    store::{PATIENT, guarded},
+};
 
 const HAPROXY: &str = include_str!("../../../docs/operations/haproxy.cfg");
 const TWEMPROXY: &str = include_str!("../../../docs/operations/twemproxy.yml");
@@ -181,4 +184,51 @@ async fn pushes_arrive_from_kvrocks() {
     let operator = LockManager::connect(&kvrocks.url).await.expect("the server runs");
     operator.force_release("room").await.expect("the server runs");
     assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
+}
+
+#[tokio::test]
+#[ignore = "it needs haproxy and nutcracker"]
+async fn eviction_is_reported_behind_each_proxy() {
+    let log = Log::record();
+    let warnings = || log.matching(|record| record.field("warning") == "\"eviction\"").len();
+
+    let servers = [(); 3].map(|()| {
+        let limited = RedisServer::builder().config("maxmemory", "100mb");
+        limited.config("maxmemory-policy", "volatile-lru").start()
+    });
+    let without_replicas = HAPROXY.replace("[[:space:]]+connected_slaves:[1-9]", "");
+
+    let haproxy = Daemon::haproxy(&without_replicas, &servers);
+    let twemproxy = Daemon::twemproxy(TWEMPROXY, &servers);
+
+    for url in [haproxy.url.clone(), format!("{}?sharded=true", twemproxy.url)] {
+        let before = warnings();
+
+        let locks = LockManager::connect(&url).await.expect("the servers run");
+        drop(locks.lock("room").await.expect("the lock is free"));
+        locks.shutdown().await;
+
+        assert_eq!(warnings(), before + 1);
+    }
+}
+
+#[tokio::test]
+#[ignore = "it needs nutcracker"]
+async fn probe_of_a_silent_shard_leaves_the_other_one_usable() {
+    let servers = [RedisServer::start(), RedisServer::start()];
+    let proxy = Daemon::twemproxy(TWEMPROXY, &servers);
+    let url = format!("{}?sharded=true", proxy.url);
+
+    let first = LockManager::connect(&url).await.expect("both shards run");
+    let probed = servers.iter().position(|server| server.calls("eval") > 0).expect("one is probed");
+
+    let rooms = (0..8).map(|room| LockKey::new("room").part(room));
+    let set = first.acquire_all(rooms.clone(), &PATIENT).await.expect("all are free");
+    let is_elsewhere = |room: &LockKey| servers[probed].cli(&["EXISTS", room.as_str()]) == "0";
+    let room = rooms.into_iter().find(is_elsewhere).expect("both shards have locks");
+    set.release().await.expect("both shards run");
+
+    servers[probed].stop();
+    let second = LockManager::connect(&url).await.expect("the proxy runs");
+    drop(second.acquire(room, &PATIENT).await.expect("its shard runs"));
 }

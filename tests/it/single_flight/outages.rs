@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{LockError, LockManager, MemoryStore, OnLost, SingleFlightError};
+use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, OnLost, SingleFlightError};
 use test_support::{Proxy, RedisServer, Verdict, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
@@ -24,8 +24,10 @@ simulated! {
         failed_memory_store_neither_reads_nor_records,
         read_that_keeps_failing_is_an_error,
         read_that_outlasts_the_lease_starts_over,
-        write_is_retried_within_the_timeout_and_the_lease,
+        caller_waits_for_the_write_within_the_timeout_and_the_lease,
         write_outlives_its_caller,
+        write_outlasts_the_timeout_and_a_drain_waits_for_it,
+        write_is_given_up_after_one_lease,
         full_server_delays_no_caller,
         drain_ends_the_retries_of_a_read;
 }
@@ -60,8 +62,9 @@ async fn failed_memory_store_neither_reads_nor_records() {
     assert_eq!(computing.await.expect("no panic").ok(), Some(1));
     assert_eq!(store.results(), 0);
 
+    // The write has gone on in the background.
     store.recover();
-    assert_eq!(call(locks.clone(), options, work.clone()).await.ok(), Some(2));
+    assert_eq!(call(locks.clone(), options, work.clone()).await.ok(), Some(1));
 
     store.fail();
     let outcome = call(locks, options, work).await;
@@ -110,7 +113,7 @@ async fn read_that_outlasts_the_lease_starts_over() {
     assert!(flight.await.expect("it has time left"));
 }
 
-async fn write_is_retried_within_the_timeout_and_the_lease() {
+async fn caller_waits_for_the_write_within_the_timeout_and_the_lease() {
     let unrenewed = PATIENT.expire(ms(3000)).renew(false);
     let cases = [
         (PATIENT.timeout(Duration::ZERO), ms(0)),
@@ -131,6 +134,61 @@ async fn write_is_retried_within_the_timeout_and_the_lease() {
 
         assert_eq!(outcome.ok(), Some(1));
         assert_within(start.elapsed(), limit.saturating_sub(PAUSE)..=limit + 10 * ROUND_TRIP);
+    }
+}
+
+fn not_recorded(log: &Log) -> usize {
+    log.matching(|record| record.field("warning").contains("not_recorded")).len()
+}
+
+async fn write_outlasts_the_timeout_and_a_drain_waits_for_it() {
+    let log = Log::record();
+
+    for (timeout, outage) in [(ms(2000), ms(4000)), (ms(0), ms(300))] {
+        let server = RedisServer::start();
+        let proxy = Proxy::start(server.port());
+        let locks = through(&proxy, &server).await;
+        let options = RECORDED.lock(LockOptions::new().timeout(timeout));
+
+        let pay = async || {
+            proxy.refuse();
+            Ok::<_, LockError>(7)
+        };
+        locks.single_flight("room", &options, pay).await.expect("the value is returned");
+
+        let recovery = async {
+            sleep(outage - timeout).await;
+            proxy.pass();
+        };
+        assert_eq!(tokio::join!(biased; locks.drain(ms(25_000)), recovery).0, 0);
+        assert_eq!(server.cli(&["GET", "room:{room}:result"]), "7");
+        assert_eq!(server.cli(&["EXISTS", "room"]), "0");
+    }
+
+    assert_eq!(not_recorded(&log), 0);
+}
+
+async fn write_is_given_up_after_one_lease() {
+    for shuts_down in [false, true] {
+        let log = Log::record();
+        let server = RedisServer::start();
+        let proxy = Proxy::with_rule(server.port(), |command, _| {
+            if is_about_value(command, "2") { LOADING } else { Verdict::Pass }
+        });
+        let locks = through(&proxy, &server).await;
+        let options = RECORDED.lock(LockOptions::new().timeout(ms(0)));
+
+        call(locks.clone(), options, Work::that_is_done()).await.expect("the value is returned");
+        if shuts_down {
+            locks.shutdown().await;
+        } else {
+            sleep(ms(10_000) - 2 * PAUSE).await;
+            assert_eq!(not_recorded(&log), 0);
+            sleep(3 * PAUSE).await;
+        }
+
+        assert_eq!(not_recorded(&log), 1);
+        assert_eq!(server.cli(&["EXISTS", "room"]), "0");
     }
 }
 

@@ -6,13 +6,11 @@ use super::LockManager;
 use crate::{
     engine::manager_core::Core,
     types::{key::LockKey, lease::Lease},
-    util::{clock::Instant, log},
+    util::{clock::Instant, log, throttle::MAX_LOGGED_KEYS},
 };
 
 /// How often a drain looks for lost guards. It polls, so that a lease needs no link to the drain.
 const LOSS_CHECK: Duration = Duration::from_millis(100);
-
-const MAX_LOGGED_KEYS: usize = 100;
 
 impl LockManager {
     /// Lets the running critical sections end for up to `grace`, and then shuts the manager down.
@@ -23,9 +21,9 @@ impl LockManager {
     /// waits for a plain guard until it is dropped or lost, but it cannot recognise the further
     /// calls of that guard's owner, and refuses them.
     ///
-    /// Choose a `grace` above `timeout` plus the longest run time of a body, which `max_hold`
-    /// limits. The drain ends as soon as the sections have ended. During an outage, it also uses
-    /// the rest of `grace` for the retries of [`hold_at_least`](crate::LockOptions::hold_at_least).
+    /// Pass the time that the platform has left, less a few seconds. It must outlast the longest
+    /// body. The drain ends as soon as the sections have ended. During an outage, it also waits for
+    /// the retries of recorded values and of [`hold_at_least`](crate::LockOptions::hold_at_least).
     ///
     /// Returns the number of sections that were still running after `grace`, which
     /// [`shutdown`](Self::shutdown) then ends. A warning lists up to 100 of their keys. A set or a
@@ -104,8 +102,11 @@ impl LockManager {
         let core = Arc::clone(&self.core);
         driver.spawn(async move { core.release_stopped().await });
 
-        driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
-        self.core.minimum_holds.report_pending();
+        let deadline = Instant::now() + *attempt_timeout * 3;
+        driver.within(deadline, driver.idle()).await;
+
+        self.core.minimum_holds.report_pending(driver);
+        driver.flush_log(deadline).await;
     }
 
     /// Returns the number of sections that are still running at the deadline.

@@ -8,7 +8,10 @@
 //! session. A kill ends whatever the session is doing, so the session must not return to the
 //! driver's pool before the reply.
 
-use std::{sync::Once, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use mongodb::{
     ClientSession, Database,
@@ -24,7 +27,11 @@ use crate::{
     driver::Running,
     fenced::topology::Topology,
     types::key::LockKey,
-    util::{clock::Instant, log},
+    util::{
+        clock::Instant,
+        log,
+        throttle::{Kind, Throttle},
+    },
 };
 
 /// The newer transaction reads this collection, which need not exist.
@@ -62,6 +69,7 @@ impl SessionGuard {
             key: lock.key().clone(),
             has_unanswered_kill: false,
             running: lock.manager().driver.running(),
+            warnings: Arc::clone(lock.manager().driver.warnings()),
         };
         Ok(Self { cleanup: Some(cleanup), runtime: Handle::current() })
     }
@@ -90,6 +98,7 @@ struct Cleanup {
     has_unanswered_kill: bool,
     /// A shutdown waits for the transaction and its cleanup.
     running: Running,
+    warnings: Arc<Throttle>,
 }
 
 impl Cleanup {
@@ -106,7 +115,9 @@ impl Cleanup {
                 refusals += 1;
             }
             if refusals == MOST_REFUSALS || started.elapsed() > RETRIED_FOR {
-                log::warn!(key = %self.key, error = %error.kind, "a MongoDB transaction could not be ended");
+                if self.warnings.admit(Kind::new("transactions that were left open"), &self.key) {
+                    log::warn!(key = %self.key, error = %error.kind, "a MongoDB transaction could not be ended");
+                }
                 break;
             }
 

@@ -316,8 +316,10 @@ impl Server {
                     return Ok(session);
                 }
                 Err(_) if session.dialect == Dialect::Minimal => {
-                    let session = self.log_in(address, Names::Send).await?;
-                    if session.dialect == Dialect::Minimal {
+                    let mut session = self.log_in(address, Names::Send).await?;
+                    if session.dialect == Dialect::Minimal
+                        && self.capabilities.probe_shard(&mut session.connection, self.name()).await
+                    {
                         self.tokens.set_silent(SilenceReason::Publish, true);
                         return Ok(session);
                     }

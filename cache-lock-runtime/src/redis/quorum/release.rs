@@ -14,7 +14,7 @@ use crate::{
     redis::node::link::{Link, Order, Proof},
     store::Release,
     types::{error::BackendError, key::LockKey},
-    util::{clock::Instant, log, mutex::Mutex, warning},
+    util::{clock::Instant, log, mutex::Mutex, throttle::Kind, warning},
 };
 
 impl Quorum {
@@ -219,10 +219,13 @@ impl Ending {
             drop(outcomes);
 
             let error = no_majority(cause.kind(), self.servers, &cause.to_string());
-            log::warn!(
-                warning = warning::NOT_RELEASED, key = %self.key, %error,
-                "lock not released yet; trying again"
-            );
+            let kind = Kind::named(warning::NOT_RELEASED, "failed releases");
+            if self.driver.warnings().admit(kind, &self.key) {
+                log::warn!(
+                    warning = warning::NOT_RELEASED, key = %self.key, %error,
+                    "lock not released yet; trying again"
+                );
+            }
             caller.failed(&error);
         }
     }

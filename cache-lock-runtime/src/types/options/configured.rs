@@ -165,6 +165,7 @@ impl<'de> Deserialize<'de> for LockOptions {
             reentrant: configured.reentrant,
             fair: configured.fair,
             is_term: false,
+            has_on_drop: false,
         })
     }
 }

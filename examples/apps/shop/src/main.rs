@@ -13,21 +13,17 @@ use std::{env, error::Error, io, process, time::Duration};
 use cache_lock::LockManager;
 use mongodb::{Client, bson::doc, options::ClientOptions};
 use tokio::{net::TcpListener, signal, sync::oneshot, time::timeout};
-use tracing_appender::non_blocking::NonBlockingBuilder;
 
 use crate::store::Store;
 
-/// Longer than a sale's `timeout` plus its `max_hold`.
+/// The 40 s that the platform allows, less the other steps. It outlasts the longest sale.
 const GRACE: Duration = Duration::from_secs(30);
 /// The time for each other step of the shutdown, which a slow client or server must not hold up.
 const STEP: Duration = Duration::from_secs(2);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // A writer that blocks would stop the renewals of all locks. This one drops lines instead.
-    let (log, flush) =
-        NonBlockingBuilder::default().buffered_lines_limit(10_000).finish(io::stderr());
-    tracing_subscriber::fmt().with_writer(log).init();
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
 
     let redis = env::var("REDIS_URL").map_err(|_| "set REDIS_URL, e.g. redis://localhost")?;
     let mongo = env::var("MONGODB_URI").map_err(|_| "set MONGODB_URI to a replica set")?;
@@ -62,7 +58,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 
     println!("stopped; {interrupted} sales were interrupted");
-    drop(flush);
 
     // Returning would shut the runtime down, and the MongoDB driver panics if it is sending a request
     // at that moment. It sends one in the background whenever a client is dropped.

@@ -98,6 +98,9 @@ async fn only_hidden_conflicts_are_logged(uri: String) {
     assert!(with_context.await.is_err());
     assert_eq!(warnings(), 1);
 
+    // Each case has its own manager, since a manager only counts a repeated warning.
+    let lock = hold("conflicting-item").await;
+
     let replaced = lock.transaction::<_, Boxed>(&db, async |session| {
         let deleted = lock.fenced(&items).session(session).delete_one(doc! {}).await;
         Ok(deleted.map_err(|_| "no sale")?)
@@ -106,6 +109,8 @@ async fn only_hidden_conflicts_are_logged(uri: String) {
     assert_eq!(warnings(), 2);
 
     // Visible conflicts are retried beyond the limit for aborted transactions.
+
+    let lock = hold("conflicting-item").await;
     let attempts = AtomicU32::new(0);
     let refused = lock.transaction::<(), Boxed>(&db, async |session| {
         if attempts.fetch_add(1, SeqCst) < 7 {

@@ -37,8 +37,12 @@ impl Run<'_> {
     /// Whether the write of a value had a reason to end without success.
     fn may_be_unrecorded(&self, section: &Section) -> bool {
         let call = &self.history.calls[section.call];
-        let writing = Span::new(section.span.to, call.span.to);
-        let retry_for = call.request.timeout.min(call.request.expire);
+        let retry_for = call.request.expire;
+
+        // After a failure, the write goes on without its caller.
+        let awaited = Span::new(section.span.to, call.span.to);
+        let is_healthy = self.is_healthy(section.process, awaited);
+        let writing = if is_healthy { awaited } else { awaited.extended(retry_for) };
 
         // At least half of the lease is left when an outage begins.
         let outlasts_retries = |fault: &Fault| {

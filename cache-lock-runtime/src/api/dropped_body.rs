@@ -1,0 +1,61 @@
+//! Warns that a body was dropped before its end, as when a web server's client disconnects.
+//!
+//! That is harmless in many programs, so each prefix gets one warning.
+
+use std::{mem, thread};
+
+use super::guard::UnfencedGuard;
+use crate::{
+    types::{key::LockKey, kind::Lane},
+    util::{log, warning},
+};
+
+/// A key that is given as one string may have any number of prefixes.
+const MAX_PREFIXES: usize = 100;
+
+/// Warns if it is dropped before [`end`](Self::end). It has the body's first lock.
+pub(super) struct RunningBody<'a>(pub(super) Option<&'a UnfencedGuard>);
+
+impl RunningBody<'_> {
+    pub(super) fn end(self) {
+        mem::forget(self);
+    }
+}
+
+impl Drop for RunningBody<'_> {
+    fn drop(&mut self) {
+        let Some(guard) = self.0.filter(|guard| deserves_warning(guard)) else { return };
+        let manager = guard.manager();
+        let key = guard.key().clone();
+
+        let mut reported = manager.dropped_prefixes.lock();
+        let is_new = reported.len() < MAX_PREFIXES && reported.insert(prefix(&key).to_owned());
+        drop(reported);
+
+        // The lock is still held, so a slow log must not delay this thread.
+        if is_new {
+            manager.driver.spawn(async move {
+                log::warn!(
+                    warning = warning::BODY_DROPPED, %key,
+                    "a body was dropped before its end; if it makes several writes, add \
+                     `on_drop = \"finish\"`, or without the attribute, spawn the call. Otherwise \
+                     `on_drop = \"cancel\"` silences this warning"
+                );
+            });
+        }
+    }
+}
+
+fn deserves_warning(guard: &UnfencedGuard) -> bool {
+    let settings = &guard.lease().settings;
+    let is_expected = settings.has_on_drop || settings.is_term || settings.lane == Lane::Read;
+    let is_reported_elsewhere = thread::panicking() || guard.is_lost() || guard.reentry().is_some();
+
+    !is_expected && !is_reported_elsewhere
+}
+
+/// All keys such as `JOB_7` count as one prefix.
+fn prefix(key: &LockKey) -> &str {
+    let first_part = key.as_str().split_once(':').map(|(first, _)| first);
+    key.declared_prefix().or(first_part).unwrap_or_default()
+}

@@ -1,0 +1,155 @@
+//! In an outage, the number of log lines does not grow with the number of locks or calls.
+
+use std::{sync::Arc, time::Duration};
+
+use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, cache_lock};
+use test_support::{Proxy, RedisServer, quorum_url};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tracing::Level;
+
+use crate::common::{
+    log::{Log, Record},
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone:
+        guards,
+        bodies,
+        on_a_quorum,
+        summary_lists_a_hundred_keys;
+}
+
+const CALLS: usize = 1000;
+const OPTIONS: LockOptions = LockOptions::new().timeout(ms(100)).expire(ms(1500));
+/// The calls that began before the outage still run at this time.
+const OUTAGE_BEGINS: Duration = ms(200);
+const WORK: Duration = ms(300);
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Released,
+    Lost,
+    Read,
+    Permit,
+    Set,
+    Kept,
+    Ticket,
+    WithoutTimeout,
+    Dropped,
+    Finished,
+    Fleet,
+    Flight,
+    Recorded,
+}
+
+#[cache_lock(prefix = "job", key = "{key}", options = OPTIONS, on_drop = "finish")]
+async fn finished(key: String) -> Result<(), LockError> {
+    sleep(10 * WORK).await;
+    Ok(())
+}
+
+#[cache_lock(prefix = "job", key = "{key}", options = OPTIONS, combine = items, fleet = "v1")]
+async fn in_fleet(key: String, items: Vec<u8>) -> Result<Vec<u8>, LockError> {
+    sleep(WORK).await;
+    Ok(items)
+}
+
+async fn hold<G>(time: Duration, acquire: impl Future<Output = G>) -> G {
+    let guard = acquire.await;
+    sleep(time).await;
+    guard
+}
+
+async fn call(locks: Arc<LockManager>, kind: Kind, number: usize) {
+    let key = format!("job:{number}");
+    let flight = SingleFlight::new().lock(OPTIONS);
+    let compute = || hold(WORK, async { Ok::<_, LockError>(1) });
+
+    match kind {
+        Kind::Released => drop(hold(WORK, locks.acquire(key, &OPTIONS)).await),
+        Kind::Lost => drop(hold(10 * WORK, locks.acquire(key, &OPTIONS)).await),
+        Kind::Read => drop(hold(10 * WORK, locks.acquire_read(key, &OPTIONS)).await),
+        Kind::Permit => drop(hold(10 * WORK, locks.acquire_permit(key, 2, &OPTIONS)).await),
+        Kind::Set => drop(hold(WORK, locks.acquire_all([format!("{key}:2"), key], &OPTIONS)).await),
+        Kind::Kept => drop(hold(WORK, locks.acquire(key, &OPTIONS.hold_at_least(ms(9000)))).await),
+        Kind::Ticket => {
+            if let Ok(guard) = hold(WORK, locks.acquire(key, &OPTIONS)).await {
+                drop(guard.into_ticket().await);
+            }
+        }
+        Kind::WithoutTimeout => {
+            drop(timeout(WORK, locks.acquire(key, &OPTIONS.timeout(Duration::MAX))).await);
+        }
+        Kind::Dropped => {
+            drop(timeout(WORK, locks.run(key, &OPTIONS, async |_| sleep(2 * WORK).await)).await);
+        }
+        Kind::Finished => drop(timeout(WORK, locks.scope(finished(key))).await),
+        Kind::Fleet => drop(locks.scope(in_fleet(key, vec![1])).await),
+        Kind::Flight => drop(locks.single_flight(key, &flight, compute).await),
+        Kind::Recorded => drop(locks.single_flight(key, &flight.record(ms(9000)), compute).await),
+    }
+}
+
+/// Makes as many calls before an outage as during it, and returns the warnings.
+async fn warnings_of(kind: Kind, servers: usize) -> Vec<Record> {
+    let servers = Vec::from_iter((0..servers).map(|_| RedisServer::start()));
+    let proxies = Vec::from_iter(servers.iter().map(|server| Proxy::start(server.port())));
+    let url = match &proxies[..] {
+        [only] => servers[0].url_through(only.port()),
+        all => quorum_url(all.iter().map(Proxy::port), "0"),
+    };
+    let locks = Arc::new(LockManager::connect(&url).await.expect("it runs"));
+    let start = |first| -> JoinSet<_> {
+        (first..first + CALLS).map(|number| call(Arc::clone(&locks), kind, number)).collect()
+    };
+
+    let before = start(0);
+    sleep(OUTAGE_BEGINS).await;
+    let log = Log::record();
+    proxies.iter().for_each(Proxy::refuse);
+
+    start(CALLS).join_all().await;
+    before.join_all().await;
+    locks.drain(ms(25_000)).await;
+
+    log.matching(|record| record.level == Level::WARN)
+}
+
+async fn assert_few_lines(kinds: &[Kind], servers: usize) {
+    for &kind in kinds {
+        let lines = warnings_of(kind, servers).await.len();
+        assert!((1..=15).contains(&lines), "{kind:?}: {lines} lines");
+    }
+}
+
+async fn guards() {
+    use Kind::{Permit, Read, Released, Set, Ticket, WithoutTimeout};
+    assert_few_lines(&[Released, Read, Permit, Set, Ticket, WithoutTimeout], 1).await;
+}
+
+async fn bodies() {
+    assert_few_lines(&[Kind::Dropped, Kind::Finished, Kind::Fleet, Kind::Flight], 1).await;
+}
+
+async fn on_a_quorum() {
+    assert_few_lines(&[Kind::Lost], 3).await;
+}
+
+async fn summary_lists_a_hundred_keys() {
+    for (kind, name) in
+        [(Kind::Lost, "lock_lost"), (Kind::Kept, "not_kept"), (Kind::Recorded, "not_recorded")]
+    {
+        let mut warnings = warnings_of(kind, 1).await;
+        assert!(warnings.len() <= 15, "{kind:?}: {} lines", warnings.len());
+
+        warnings.retain(|record| record.field("warning") == format!("{name:?}"));
+        let [first, summary] = &warnings[..] else { panic!("{warnings:?}") };
+        assert!(first.field("key").starts_with("job:"));
+        assert_eq!(summary.field("unlogged"), "999");
+        assert_eq!(summary.field("keys").matches("job:").count(), 100);
+    }
+}
