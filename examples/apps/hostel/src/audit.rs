@@ -68,6 +68,7 @@ impl Snapshot {
         self.check_students(&mut audit);
         self.check_payments(&mut audit);
         self.check_books(&mut audit);
+
         let Audit { captured, banked, price, .. } = audit;
         if captured != price {
             audit.violations.push(format!(
@@ -76,6 +77,7 @@ impl Snapshot {
                 money(price)
             ));
         }
+
         if banked != captured {
             audit.violations.push(format!(
                 "the provider has captured {}, the payments say {}",
@@ -83,6 +85,7 @@ impl Snapshot {
                 money(captured)
             ));
         }
+
         audit
     }
 
@@ -95,23 +98,28 @@ impl Snapshot {
                 pointing.entry(room).or_default().insert(&student.id);
             }
         }
+
         for room in &self.rooms {
             let Room { number, capacity, price, ref occupants, .. } = *room;
             let taken = occupants.len() as u64;
+
             audit.rooms += 1;
             audit.beds += u64::from(capacity);
             audit.taken += taken;
             audit.full_rooms += u64::from(room.is_full());
             audit.price += price * i64::try_from(taken).unwrap_or(i64::MAX);
+
             if taken > u64::from(capacity) {
                 audit
                     .violations
                     .push(format!("room {number} has {taken} occupants and {capacity} beds"));
             }
+
             let set: BTreeSet<&str> = occupants.iter().map(String::as_str).collect();
             if set.len() != occupants.len() {
                 audit.violations.push(format!("room {number} has an occupant twice"));
             }
+
             let pointing = pointing.remove(&number).unwrap_or_default();
             for student in set.difference(&pointing) {
                 audit.violations.push(format!(
@@ -124,6 +132,7 @@ impl Snapshot {
                 ));
             }
         }
+
         for (room, students) in pointing {
             audit.violations.push(format!(
                 "{} students point at room {room}, which is missing",
@@ -141,6 +150,7 @@ impl Snapshot {
         for (student, beds) in beds.into_iter().filter(|(_, beds)| *beds > 1) {
             audit.violations.push(format!("{student} has {beds} beds"));
         }
+
         let payments: HashMap<&str, &Payment> =
             self.payments.iter().map(|payment| (payment.key.as_str(), payment)).collect();
         for student in &self.students {
@@ -154,6 +164,7 @@ impl Snapshot {
                 }),
                 _ => false,
             };
+
             if !is_paid {
                 audit.violations.push(format!("{id} has no captured payment for its bed"));
             }
@@ -166,6 +177,7 @@ impl Snapshot {
             self.rooms.iter().map(|room| (room.number, room.price)).collect();
         let pointed_at: BTreeSet<&str> =
             self.students.iter().filter_map(|student| student.payment.as_deref()).collect();
+
         for payment in &self.payments {
             let Payment { key, room, price, state, open, .. } = payment;
             let has_bed = pointed_at.contains(key.as_str());
@@ -179,6 +191,7 @@ impl Snapshot {
                     if has_bed { "with" } else { "without" }
                 )),
             }
+
             if prices.get(room).is_some_and(|of_room| of_room != price) {
                 audit.violations.push(format!("payment {key} is not the price of room {room}"));
             }
@@ -189,6 +202,7 @@ impl Snapshot {
     fn check_books(&self, audit: &mut Audit) {
         let payments: HashMap<&str, &Payment> =
             self.payments.iter().map(|payment| (payment.key.as_str(), payment)).collect();
+
         for Entry { key, amount, state } in &self.books {
             match (state, payments.get(key.as_str()).map(|payment| payment.state)) {
                 (Held::Captured, Some(PaymentState::Captured)) => audit.banked += amount,
@@ -221,6 +235,7 @@ mod tests {
     fn sound() -> Snapshot {
         let mut room = Room::new(1, 3, 900);
         room.occupants = vec!["ann".to_owned(), "bob".to_owned()];
+
         let student = |id: &str| Student {
             room: Some(1),
             payment: Some(format!("pay-{id}")),
@@ -236,6 +251,7 @@ mod tests {
             fence: 1,
         };
         let entry = |id: &str, state| Entry { key: format!("pay-{id}"), amount: 900, state };
+
         Snapshot {
             rooms: vec![room, Room::new(2, 1, 1200)],
             students: vec![student("ann"), student("bob"), Student::new("cy".to_owned())],

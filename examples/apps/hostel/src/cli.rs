@@ -127,6 +127,7 @@ impl Options {
                 ));
             }
         }
+
         if let (Some(command), None) = (self.command, &self.database) {
             let name = command.name();
             return usage(format!(
@@ -139,12 +140,14 @@ impl Options {
         if self.database.is_some() && self.runs > 1 {
             return usage("--runs creates a database for each run: omit --database".to_owned());
         }
+
         if self.kill_every.is_some() && self.processes == 1 {
             return usage("--kill-every needs --processes 2 or more".to_owned());
         }
         if self.crash_after.is_some() && self.processes == 1 {
             return usage("--crash-after needs --processes 2 or more".to_owned());
         }
+
         Ok(())
     }
 }

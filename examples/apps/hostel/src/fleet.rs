@@ -36,15 +36,18 @@ pub(crate) async fn race(
 ) -> Result<Fleet, Error> {
     let mut workers = Vec::new();
     let mut triggers = Vec::new();
+
     for index in 0..processes as usize {
         let visits = job.visits.iter().skip(index).step_by(processes as usize).cloned().collect();
         let (trigger, kill_requests) = mpsc::channel(1);
         triggers.push(trigger);
+
         let seed = job.fault_seed.wrapping_add(index as u64);
         let crash_after = job.crash_after.filter(|_| index == 0);
         let job = Job { visits, fault_seed: seed, crash_after, ..job.clone() };
         workers.push(keep_alive(job, kill_requests, responses.clone()));
     }
+
     let killing = async {
         let Some(pause) = kill_every else { return std::future::pending().await };
         let mut rng = job.plan.rng(u64::MAX);
@@ -57,6 +60,7 @@ pub(crate) async fn race(
             }
         }
     };
+
     let serving = async {
         let mut fleet = Fleet::default();
         for Fleet { killed, begun_again, recovered } in try_join_all(workers).await? {
@@ -66,6 +70,7 @@ pub(crate) async fn race(
         }
         Ok(fleet)
     };
+
     tokio::select! {
         fleet = serving => fleet,
         () = killing => Ok(Fleet::default()),

@@ -165,9 +165,11 @@ impl<S: Store, P: Provider> Hostel<S, P> {
             Some(found) if found.is_full() => return Err(HostelError::RoomFull(room)),
             Some(found) => found.price,
         };
+
         if let Some(old) = old {
             self.reopen(hold, old.payment).await?;
         }
+
         let payment = Payment {
             key: key.to_owned(),
             student: hold.student.to_owned(),

@@ -35,6 +35,7 @@ async fn race(runs: &Runs, json: bool) -> Result<bool, Error> {
     if !json {
         print(&format!("{}\n", runs.header()));
     }
+
     for number in 1..=runs.count() {
         let report = runs.run(number).await?;
         if json {
@@ -44,6 +45,7 @@ async fn race(runs: &Runs, json: bool) -> Result<bool, Error> {
         } else {
             print(&format!("{number:>4}  {}", report.line()));
         }
+
         if !report.is_ok() {
             if runs.count() > 1 && !json {
                 print(&format!("\n{}", report.text()));
@@ -51,6 +53,7 @@ async fn race(runs: &Runs, json: bool) -> Result<bool, Error> {
             return Ok(false);
         }
     }
+
     if runs.count() > 1 && !json {
         print(&format!("\nOK: {} runs in a row.\n", runs.count()));
     }

@@ -70,12 +70,14 @@ impl Report {
         let mut text = String::new();
         let Self { visits, wall_ms, expelled, killed, begun_again, .. } = self;
         let _ = writeln!(text, "{:<10} {visits} in {:.2} s", "visits", *wall_ms as f64 / 1000.0);
+
         let mut calls: Vec<_> = self.calls.iter().collect();
         calls.sort_by_key(|(label, count)| (std::cmp::Reverse(**count), label.as_str()));
         for (index, (label, count)) in calls.into_iter().enumerate() {
             let _ =
                 writeln!(text, "{:<10} {count:>6}  {label}", if index == 0 { "calls" } else { "" });
         }
+
         if *expelled > 0 {
             let _ = writeln!(text, "{:<10} {expelled} students, during the visits", "expelled");
         }
@@ -86,6 +88,7 @@ impl Report {
                 "killed"
             );
         }
+
         for (when, settled) in [
             ("before the visits", self.recovered_before),
             ("during the visits", self.recovered_meanwhile),
@@ -100,6 +103,7 @@ impl Report {
                 );
             }
         }
+
         text + &audit_text(&self.audit)
     }
 
@@ -117,6 +121,7 @@ pub fn audit_text(audit: &Audit) -> String {
     let Audit { rooms, beds, taken, full_rooms, price, captured, banked, refunded, violations } =
         audit;
     let mut text = String::new();
+
     let _ = writeln!(
         text,
         "{:<10} {taken} of {beds} taken, {full_rooms} of {rooms} rooms full",
@@ -130,10 +135,12 @@ pub fn audit_text(audit: &Audit) -> String {
         money(*captured),
         money(*banked)
     );
+
     if violations.is_empty() {
         text.push_str("\nOK: rooms, students, payments and the provider's books agree.\n");
         return text;
     }
+
     text.push('\n');
     for violation in violations.iter().take(SHOWN) {
         let _ = writeln!(text, "- {violation}");
@@ -141,6 +148,7 @@ pub fn audit_text(audit: &Audit) -> String {
     if violations.len() > SHOWN {
         let _ = writeln!(text, "- and {} more", violations.len() - SHOWN);
     }
+
     let _ = writeln!(text, "FAILED: {} rules do not hold.", violations.len());
     text
 }

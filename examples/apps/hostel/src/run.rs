@@ -8,7 +8,6 @@ use example_support::{
     Mongo, clean_up_or_warn, drop_collections, mongodb_at, mongodb_for, until_signal,
 };
 use indicatif::{ProgressBar, ProgressStyle};
-use mongodb::Database;
 use mongodb::bson::oid::ObjectId;
 use tokio::sync::mpsc;
 
@@ -59,6 +58,7 @@ impl Runs {
     pub fn header(&self) -> String {
         let Options { students, rooms, capacity, chaos, processes, kill_every, seed, .. } =
             &self.options;
+
         let where_from = match (processes, kill_every) {
             (1, _) => "this process".to_owned(),
             (number, None) => format!("{number} processes"),
@@ -66,16 +66,19 @@ impl Runs {
                 format!("{number} processes, of which one is killed every {pause:?}")
             }
         };
+
         let locks = match self.options.servers.redis() {
             Some(url) => format!("Redis at {url}"),
             None => "in memory; use --redis URL to share them between processes".to_owned(),
         };
+
         let documents = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {
                 format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database(1))
             }
             _ => "in memory; use --mongodb URL for a database".to_owned(),
         };
+
         format!(
             "Hostel: {students} students from {where_from}, rooms: {rooms}, beds in each: {capacity}, \
              chaos: {chaos}, seed: {seed}\nLocks: {locks}\nDocuments: {documents}\n"
@@ -101,17 +104,19 @@ impl Runs {
             ))
             .await;
         };
+
         let database = mongodb.database(&self.database(number));
         let report = until_signal(async {
             let store = MongoStore::open(&database).await?;
             self.run_in(number, store, MongoProvider::new(&database)).await
         })
         .await;
+
         if self.options.database.is_some() {
             return report;
         }
-        let is_finished = report.is_ok();
-        clean_up_or_warn(database.name(), drop_permanently(&database, is_finished)).await;
+
+        clean_up_or_warn(database.name(), drop_collections(&database)).await;
         report
     }
 
@@ -190,8 +195,11 @@ impl Runs {
         let mut population = Population::new(students, &plan);
         if self.options.database.is_some() {
             // These students may have beds from an earlier run.
-            population.visits.iter_mut().for_each(|visit| visit.alone = false);
+            for visit in &mut population.visits {
+                visit.alone = false;
+            }
         }
+
         let documents: Vec<Room> =
             (1..=rooms).map(|number| Room::new(number, capacity, price(number))).collect();
         hostel.store.add_rooms(&documents).await?;
@@ -226,6 +234,7 @@ impl Runs {
             audit,
             ..Report::default()
         };
+
         for label in responses.into_iter().flat_map(|response| response.calls) {
             *report.calls.entry(label).or_default() += 1;
         }
@@ -244,6 +253,7 @@ impl Runs {
         let Options { processes, kill_every, servers, .. } = &self.options;
         let visits = population.visits.clone();
         let started = Instant::now();
+
         let serving = async {
             let fleet = match (processes, servers.redis(), servers.mongodb()) {
                 (1, ..) => {
@@ -251,17 +261,14 @@ impl Runs {
                     Fleet::default()
                 }
                 (_, Some(redis), Some(mongodb)) => {
-                    let (redis, mongodb) = (redis.clone(), mongodb.clone());
-                    let database = self.database(number);
-                    let crash_after = self.options.crash_after;
                     let job = Job {
                         plan,
                         visits,
-                        redis,
-                        mongodb,
-                        database,
+                        redis: redis.clone(),
+                        mongodb: mongodb.clone(),
+                        database: self.database(number),
                         fault_seed: plan.seed,
-                        crash_after,
+                        crash_after: self.options.crash_after,
                     };
                     fleet::race(&job, *processes, *kill_every, &sender).await?
                 }
@@ -271,39 +278,30 @@ impl Runs {
                     ));
                 }
             };
+
             drop(sender);
             Ok::<_, Error>((fleet, started.elapsed()))
         };
+
         let collecting = async {
             let bar = progress_bar(population.visits.len() as u64, number, self.options.runs);
             let mut responses = Vec::with_capacity(population.visits.len());
+
             while let Some(response) = receiver.recv().await {
                 bar.inc(1);
                 responses.push(response);
             }
+
             bar.finish_and_clear();
             Ok(responses)
         };
+
         let expelling =
             async { Ok(visits::expel(&hostel.store, &plan, &population.expelled).await?) };
+
         let ((fleet, wall), responses, expelled) =
             tokio::try_join!(serving, collecting, expelling)?;
         Ok(Raced { responses, fleet, expelled, wall })
-    }
-}
-
-/// Drops the database. After an aborted run it repeats the drop until the database stays gone,
-/// since a late write from a killed process would recreate it.
-async fn drop_permanently(database: &Database, is_finished: bool) -> mongodb::error::Result<()> {
-    loop {
-        drop_collections(database).await?;
-        if is_finished {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        if database.list_collection_names().await?.is_empty() {
-            return Ok(());
-        }
     }
 }
 
@@ -320,12 +318,14 @@ fn contradicted_responses(snapshot: &Snapshot, responses: &[Response]) -> Vec<St
     let rooms: HashMap<&str, Option<u32>> =
         snapshot.students.iter().map(|student| (student.id.as_str(), student.room)).collect();
     let mut broken = Vec::new();
+
     for Response { student, knows, .. } in responses {
         let reported = match knows {
             Knowledge::Bed(room) => Some(*room),
             Knowledge::NoBed => None,
             Knowledge::Nothing => continue,
         };
+
         let found = rooms.get(student.as_str()).copied().flatten();
         if reported != found {
             let of =
@@ -337,6 +337,7 @@ fn contradicted_responses(snapshot: &Snapshot, responses: &[Response]) -> Vec<St
             ));
         }
     }
+
     broken
 }
 
@@ -370,6 +371,7 @@ mod tests {
                 Response { number: 1, student: student.to_owned(), calls: Vec::new(), knows };
             contradicted_responses(&snapshot, &[response])
         };
+
         assert_eq!(reported("ann", Knowledge::Bed(2)), [""; 0]);
         assert_eq!(reported("ann", Knowledge::Nothing), [""; 0]);
         assert_eq!(reported("gone", Knowledge::NoBed), [""; 0]);

@@ -61,8 +61,10 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         let open = self.store.open_payments(None).await?;
         let students: BTreeSet<String> = open.into_iter().map(|payment| payment.student).collect();
         let mut students = students.into_iter();
+
         let mut recovery = Recovery::default();
         let mut running = JoinSet::new();
+
         loop {
             while running.len() < AT_ONCE {
                 let Some(student) = students.next() else { break };
@@ -72,6 +74,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
                     (student, settled)
                 });
             }
+
             match running.join_next().await {
                 None => return Ok(recovery),
                 Some(Ok((_, Ok(settled)))) => recovery.settled += settled,
@@ -105,17 +108,20 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         if open.is_empty() {
             return Ok(settled);
         }
+
         let student = self.store.confirm_student(hold.lock, hold.student).await?;
         for payment in open {
             // An earlier holder may still be running. Raising the payment's fence rejects its
             // further writes.
             let claimed = self.store.claim_payment(hold.lock, &payment.key).await?;
             let Some(payment) = claimed else { continue };
+
             match self.settle_payment(hold, student.as_ref(), &payment).await? {
                 PaymentState::Captured => settled.captured += 1,
                 _ => settled.refunded += 1,
             }
         }
+
         Ok(settled)
     }
 
@@ -128,6 +134,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     ) -> Result<PaymentState> {
         let key = payment.key.as_str();
         let is_for_the_bed = student.is_some_and(|student| student.payment.as_deref() == Some(key));
+
         let state = if is_for_the_bed {
             self.settle_at_provider(key, PaymentState::Captured).await?;
             self.reached(hold, Step::Captured).await;
@@ -139,10 +146,12 @@ impl<S: Store, P: Provider> Hostel<S, P> {
                 self.free_bed(hold, payment.room).await?;
                 self.reached(hold, Step::BedFreed).await;
             }
+
             self.settle_at_provider(key, PaymentState::Refunded).await?;
             self.reached(hold, Step::Refunded).await;
             PaymentState::Refunded
         };
+
         self.store.set_payment(hold.lock, key, state, false).await?;
         self.reached(hold, Step::Closed).await;
         Ok(state)

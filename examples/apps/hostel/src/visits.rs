@@ -83,23 +83,27 @@ impl Population {
     pub fn new(students: u32, plan: &Plan) -> Self {
         let mut rng = plan.rng(0);
         let mut population = Self::default();
+
         for number in 0..students {
             let student = format!("student-{number}");
             let is_missing = rng.random::<f64>() < plan.chaos / 4.0;
             let comes_twice = rng.random::<f64>() < plan.chaos / 2.0;
             let is_expelled = rng.random::<f64>() < plan.chaos / 4.0;
+
             if !is_missing {
                 population.enrolled.push(Student::new(student.clone()));
             }
             if is_expelled {
                 population.expelled.push(student.clone());
             }
+
             let visit = Visit { number, student, alone: !comes_twice };
             if comes_twice {
                 population.visits.push(Visit { number: students + number, ..visit.clone() });
             }
             population.visits.push(visit);
         }
+
         population.visits.shuffle(&mut rng);
         population.expelled.shuffle(&mut rng);
         population
@@ -189,7 +193,8 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
     }
 
     async fn make_all(mut self) -> Response {
-        let (mut attempt, mut left) = (0, ATTEMPTS);
+        let mut attempt = 0;
+        let mut left = ATTEMPTS;
         while left > 0 {
             attempt += 1;
             left = match self.reserve(attempt).await {
@@ -198,10 +203,13 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
                 Next::TakeNewKey => left,
             };
         }
-        let (changes_mind, moves) = (self.rng.random_bool(0.3), self.rng.random_bool(0.5));
-        if let (Knowledge::Bed(room), true) = (self.knows, changes_mind) {
+
+        let changes_mind = self.rng.random_bool(0.3);
+        let moves = self.rng.random_bool(0.5);
+        if changes_mind && let Knowledge::Bed(room) = self.knows {
             if moves { self.move_room(room).await } else { self.cancel().await }
         }
+
         let Self { visit, calls, knows, .. } = self;
         let knows = if visit.alone { knows } else { Knowledge::Nothing };
         Response { number: visit.number, student: visit.student.clone(), calls, knows }
@@ -212,6 +220,7 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
         let hostel = self.hostel;
         let outcome = self.or_drop(hostel.reserve(&self.visit.student, room, &key)).await;
         self.note("reserved", &outcome);
+
         match outcome {
             Some(Ok(receipt)) => self.knows = Knowledge::Bed(receipt.room),
             Some(Err(HostelError::HasBed { room })) => self.knows = Knowledge::Bed(room),
@@ -223,6 +232,7 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
             Some(Err(HostelError::Refunded(_))) => return Next::TakeNewKey,
             Some(Err(_)) | None => return Next::TryAnother,
         }
+
         Next::Stop
     }
 

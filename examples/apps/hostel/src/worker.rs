@@ -41,6 +41,7 @@ pub(crate) enum Message {
 pub async fn work() -> Result<(), Error> {
     let (job, _orders) = child_process::accept::<Job, ()>()?;
     let (locks, mongodb) = tokio::try_join!(locks_on(&job.redis), mongodb_at(&job.mongodb))?;
+
     let database = mongodb.database(&job.database);
     let provider = MongoProvider::new(&database);
     let hostel = Hostel {
@@ -50,6 +51,7 @@ pub async fn work() -> Result<(), Error> {
         provider: FaultyProvider::new(provider, job.plan.faults(), job.fault_seed),
         steps: job.crash_after.map(crash_after),
     };
+
     // Visits need not wait for the recovery: each call settles the open payments of its own
     // student.
     let recovering = async {
@@ -57,18 +59,21 @@ pub async fn work() -> Result<(), Error> {
         child_process::report(&Message::Recovered { captured, refunded })?;
         Ok::<_, Error>(())
     };
+
     let (responses, mut receiver) = mpsc::unbounded_channel();
     let serving = async {
         visits::serve(&hostel, job.plan, job.visits, &responses).await;
         drop(responses);
         Ok(())
     };
+
     let reporting = async {
         while let Some(response) = receiver.recv().await {
             child_process::report(&Message::Response(response))?;
         }
         Ok(())
     };
+
     tokio::try_join!(recovering, serving, reporting)?;
     locks.shutdown().await;
     Ok(())
