@@ -27,7 +27,7 @@ CRATES = [
     "tests/simulation",
     "benches/comparison/suite",
 ]
-TESTS = {"tests", "replay", "mutations", "view", "snapshots", "loom_tests"}
+TESTS = {"tests", "view", "snapshots", "loom_tests"}
 # The diagram of docs/internals/architecture.md, from the top.
 LAYERS = [
     ["private", "testing"],

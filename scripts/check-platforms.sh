@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks that the library and the command compile with the oldest supported Rust, and for macOS and
-# Windows, and that the web services compile for Windows. The toolchains come from conda-forge, and
-# go into target/toolchains.
+# Windows, and that the web services and the short examples compile for Windows. The toolchains come
+# from conda-forge, and go into target/toolchains.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -37,7 +37,8 @@ done
 
 # The MongoDB driver needs ring too. A check links nothing, so it can skip ring's build script, which
 # Cargo does if the configuration has an entry for the script's library.
-echo "the services on $windows"
+echo "the services and examples on $windows"
 ring=$(sed -n '/^name = "ring"$/{n;s/^version = "\(.*\)"/\1/p;}' Cargo.lock)
-check cross --package guide --package in-axum --package shop --target "$windows" \
-    --config "target.$windows.ring_core_${ring//./_}_.rustc-link-lib=[]"
+without_ring=(--target "$windows" --config "target.$windows.ring_core_${ring//./_}_.rustc-link-lib=[]")
+check cross --package guide --package in-axum --package shop --package seckill "${without_ring[@]}"
+check cross --package cache-lock --examples --features mongodb,serde "${without_ring[@]}"

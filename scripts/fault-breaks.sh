@@ -3,7 +3,7 @@
 # it within a minute. If names are given as arguments, it applies only those bugs.
 #
 # With `--search` as the first argument, the seeded search has to find each bug, within the seeds
-# that the variable SEEDS names. By default it gets the bugs that docs/internals/search.md lists.
+# that the variable SEEDS names. By default it gets the bugs that tests/simulation/README.md lists.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin"
@@ -21,7 +21,7 @@ work=$target/fault-breaks
 sources=$work/source
 breaks=("$@")
 if [ $# = 0 ] && [ $package = simulation ]; then
-    mapfile -t breaks < <(sed -n '/^## Deliberate breaks/,$ s/^| .\([a-z-]*\). | [0-9].*/\1/p' docs/internals/search.md)
+    mapfile -t breaks < <(sed -n '/^## Deliberate breaks/,$ s/^| .\([a-z-]*\). | [0-9].*/\1/p' tests/simulation/README.md)
 elif [ $# = 0 ]; then
     mapfile -t breaks < <(grep --files-without-match '^For: the search' tests/fault-lab/breaks/*.patch)
     breaks=("${breaks[@]##*/}")

@@ -9,21 +9,20 @@ mod combine;
 mod driver;
 mod engine;
 mod fenced;
-#[cfg(all(test, feature = "redis"))]
-mod mutations;
 #[doc(hidden)]
 pub mod private;
 mod protocol;
 #[cfg(feature = "redis")]
 mod redis;
-#[cfg(all(test, feature = "redis"))]
-mod replay;
 pub mod single_flight;
 mod store;
 mod task;
 mod telemetry;
 #[cfg(feature = "test-util")]
 pub mod testing;
+#[cfg(all(test, feature = "redis"))]
+mod tests;
+
 mod types;
 mod util;
 

@@ -12,11 +12,15 @@ use walkdir::{DirEntry, WalkDir};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
+/// The attribute's copy of its page. A symlink would not do: Windows often checks one out as plain
+/// text, and GitHub does not show the page behind one.
+const RUSTDOC: &str = "cache-lock-macros/src/cache_lock.md";
+
 /// The paths and contents of the repository's files with this extension.
 fn files(extension: &str) -> impl Iterator<Item = (PathBuf, String)> {
     let is_ours = |entry: &DirEntry| {
         let name = entry.file_name().to_str().expect("a name in ASCII");
-        !entry.path_is_symlink() && !["target", ".git"].contains(&name)
+        !entry.path().ends_with(RUSTDOC) && !["target", ".git"].contains(&name)
     };
     let entries = WalkDir::new(ROOT).into_iter().filter_entry(is_ours);
     let paths = entries.map(|entry| entry.expect("it is readable").into_path());
@@ -163,6 +167,11 @@ fn listings_hide_no_line() {
         let listings = listings(&text).concat();
         assert!(!listings.lines().any(|line| line.starts_with("# ")), "{}", page.display());
     }
+}
+
+#[test]
+fn rustdoc_of_the_attribute_is_the_manuals_page() {
+    assert!(read(RUSTDOC) == read("docs/attribute.md"), "run: cp docs/attribute.md {RUSTDOC}");
 }
 
 #[test]

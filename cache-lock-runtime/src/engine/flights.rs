@@ -222,10 +222,12 @@ impl Caller {
                 return Position::ShutDown;
             }
 
-            // A caller past its deadline still tries once, like a caller that does not wait.
+            // A caller past its deadline still tries once. Otherwise a `timeout` of zero could
+            // never compute.
             if !flight.leadership.led.swap(true, Ordering::SeqCst) {
                 let leader = Leader { caller: self, driver };
-                // The previous leader may have just published its outcome.
+                // The previous leader may have just published its outcome, and a new one would
+                // repeat its work.
                 match flight.outcome.get() {
                     Some(outcome) => return Position::Landed(outcome.clone()),
                     None => return Position::Lead(leader),

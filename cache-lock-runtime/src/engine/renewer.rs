@@ -152,7 +152,8 @@ impl Renewer {
     /// Returns true if the lease needs a request. Each node of a cluster reports its reconnect, so
     /// a check is often under way already.
     fn begin_check(&self, lease: &Arc<Lease>) -> bool {
-        // The lease keeps a timer for its deadline.
+        // The lease keeps a timer for its deadline. Otherwise a request without a reply would leave
+        // its holder running past it.
         self.enter_for(lease, lease.deadline());
 
         let now = Instant::now();
@@ -328,7 +329,8 @@ impl Renewer {
                 let mut renewal = lease.renewal.lock();
                 renewal.is_failing = false;
                 renewal.is_being_checked = false;
-                // An earlier request may have gone to another server.
+                // An earlier request may have gone to another server, so its success would not show
+                // that this one has the record.
                 renewal.unchecked_since.take_if(|since| *since <= sent_at);
                 let needs_check = renewal.unchecked_since.is_some();
                 drop(renewal);
@@ -479,7 +481,8 @@ fn extension(lease: &Lease, now: Instant) -> Extension {
         // The check after a reconnect restores an `extend` that the server may have lost.
         extension.expire = remaining + drift(remaining);
     } else if !lease.settings.renew {
-        // That check must not prolong a lease without renewal.
+        // That check must not prolong a lease without renewal, or the record would block the key
+        // after its holder's deadline.
         extension.expire = remaining;
     }
     extension

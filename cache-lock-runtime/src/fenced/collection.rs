@@ -61,10 +61,11 @@ impl LockGuard {
 ///   has sold the last unit. The first filter that has an operator but no `_id` logs a warning.
 /// - **Without conditions, a unique field that never changes** can replace `_id`. A filter that
 ///   matches several documents skips the one that a newer holder has written, and updates another.
-/// - **After a write with an unknown outcome, end the section.** That write may still arrive, and
-///   the fence accepts it, since it has the holder's own token. To continue instead, send all writes
-///   through one [`session`](Self::session) with retryable writes, and make each idempotent. A
-///   standalone server has no retryable writes, and they do not cover several documents.
+/// - **After a write with an unknown outcome, return from the locked function.** That write may
+///   still arrive, and the fence accepts it, since it has the holder's own token. To continue
+///   instead, send all writes through one [`session`](Self::session) with retryable writes, and
+///   make each idempotent. A standalone server has no retryable writes, and they do not cover
+///   several documents.
 /// - **Protect each document with one lock.** Tokens of different keys are not ordered, so the
 ///   fence would reject the wrong holder.
 /// - **Fence every write.** Replacing the document by other means removes the fence field.
@@ -90,9 +91,9 @@ impl LockGuard {
 ///
 /// # Cancel safety
 /// If a write is cancelled or fails with [`FenceError::MongoDb`], it may have been applied, or may
-/// be applied later. So end the section, as the [rules](#rules) say. The next holder may repeat the
-/// write if it is idempotent: `$set` is, and `$inc` is not. The driver's own retries apply a write
-/// only once.
+/// be applied later. So return from the locked function, as the [rules](#rules) say. The next
+/// holder may repeat the write if it is idempotent: `$set` is, and `$inc` is not. The driver's own
+/// retries apply a write only once.
 pub struct FencedCollection<'a, T: Send + Sync> {
     lock: &'a LockGuard,
     collection: &'a Collection<T>,

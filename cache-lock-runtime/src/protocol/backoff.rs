@@ -75,7 +75,8 @@ impl Backoff {
         remaining: Option<Duration>,
     ) -> Instant {
         let pause = (self.waited(now) / WAIT_DIVISOR).clamp(shortest, LONGEST);
-        // `PTTL` rounds down to a millisecond.
+        // `PTTL` rounds down to a millisecond, so a retry at that time could still find the lock
+        // taken.
         let end = remaining.map_or(pause, |left| left + Duration::from_millis(1));
         now + self.upper_half(pause).min(end)
     }

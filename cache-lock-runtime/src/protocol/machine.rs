@@ -76,7 +76,8 @@ impl Machine<'_> {
         let now = self.env.now;
         let is_first = self.queue.waiters.is_empty();
         if is_first && self.queue.phase.pending().is_some() {
-            // The last refusal was for waiters that have cancelled.
+            // The last refusal was for waiters that have cancelled. This one could otherwise be
+            // refused a lock that has become free.
             self.queue.refusal = None;
         }
         self.queue.waiters.push(waiter);

@@ -100,7 +100,8 @@ impl Tenure {
         env: &Env<'_>,
     ) -> Arc<Lease> {
         let valid_until = match env.lane {
-            // Another reader may have requested a longer lease.
+            // Another reader may have requested a longer lease. Without this limit, this reader
+            // would stay valid beyond its own `expire`.
             Lane::Read => self.valid_until.min(valid_until(env.now, waiter.settings.expire)),
             Lane::Exclusive | Lane::Permit => self.valid_until,
         };

@@ -4,6 +4,8 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use crate::wait::wait_until;
 
 /// A child process that does not outlive this process.
@@ -35,6 +37,8 @@ impl Process {
     }
 
     pub(crate) fn try_spawn(mut command: Command, dir: &Path) -> io::Result<Self> {
+        raise_limit_of_open_files();
+
         let log = |name: &str| File::create(dir.join(name)).expect("the directory is writable");
         let server = command
             .stdin(Stdio::null())
@@ -118,5 +122,19 @@ impl Drop for Process {
             let _ = child.kill();
             let _ = child.wait();
         }
+    }
+}
+
+/// The tests of a binary share one limit, which starts at 256 on macOS.
+fn raise_limit_of_open_files() {
+    /// macOS refuses more, even if its hard limit is infinite.
+    const WANTED: u64 = 10_240;
+
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raised = maximum.unwrap_or(WANTED).min(WANTED);
+
+    if current.is_some_and(|current| current < raised) {
+        let limit = Rlimit { current: Some(raised), maximum };
+        setrlimit(Resource::Nofile, limit).expect("it is within the hard limit");
     }
 }

@@ -54,7 +54,8 @@ impl Expected {
 
     /// Notes that the server lacks the record. Returns true if that is a loss.
     pub(super) fn miss(&mut self, token: &OwnerToken) -> bool {
-        // A pending request may have removed it, and its response decides.
+        // A pending request may have removed it, so its response decides. Otherwise the manager's
+        // own release would count as a loss.
         let Some(record) = self.find(token).filter(|record| record.requests == 0) else {
             return false;
         };

@@ -180,7 +180,8 @@ impl KeyMap {
         let key = HashedKey { hash: gone.hash, key: gone.key.clone(), lane: gone.lane };
         let mut shard = self.shard(gone.hash);
 
-        // A caller that arrived meanwhile may have inserted a new entry.
+        // A caller that arrived meanwhile may have inserted a new entry. If that one were removed,
+        // the key would get two queues.
         if let Entry::Occupied(place) = shard.entries.entry(key)
             && Arc::ptr_eq(place.get(), gone)
         {

@@ -30,7 +30,8 @@ impl KeyQueues {
         for key in keys {
             let waiter = Arc::new(waiter());
             if !waiter.settings.retain.is_zero() {
-                // A lease is retained only while demands can arrive.
+                // A lease is retained only while demands can arrive, since other managers would
+                // otherwise wait for a lock that no caller uses.
                 self.store.watch(key);
             }
 

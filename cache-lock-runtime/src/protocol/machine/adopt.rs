@@ -39,7 +39,7 @@ impl Machine<'_> {
             return None;
         }
 
-        // The adopter may have written another ticket.
+        // The adopter may have written another ticket, which a plain release would void.
         let keeps = lease.kept_until(self.env.now).filter(|_| in_time);
         let expires_by = lease.expires_by().max(keeps.unwrap_or(self.env.now));
         let request = ReleaseRequest::new(lease.owner.clone(), lease.settings.expire, expires_by);

@@ -60,7 +60,8 @@ impl Machine<'_> {
         if self.env.may_receive_pushes
             && let Phase::Holding(Tenure { offer: Some(offer), .. }) = &mut self.queue.phase
         {
-            // A prolonged offer relies on a demand to end it early.
+            // A prolonged offer relies on a demand to end it early. Without the inbox, other
+            // managers would wait for all of it.
             self.effects.subscribe = offer.prolong_for_set(now);
         }
 

@@ -60,7 +60,7 @@ impl Machine<'_> {
 
         let has_sent_check = self.check_share();
         if has_sent_check && is_first {
-            // The last refusal may be old.
+            // The last refusal may be old, and would refuse a reader after the writer has left.
             self.queue.refusal = None;
         }
     }

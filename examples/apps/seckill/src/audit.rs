@@ -54,6 +54,13 @@ impl Audit {
         Ok(sum)
     }
 
+    /// The orders for which there never was a unit. The remaining stock would cover the others that
+    /// were not deducted.
+    #[must_use]
+    pub fn beyond_stock(&self) -> i64 {
+        (self.oversold - self.left.max(0)).max(0)
+    }
+
     fn of_item(stock: i64, left: i64, sold: i64, broken_promises: i64) -> Self {
         Self {
             sold,

@@ -3,11 +3,13 @@
 use std::future::Future;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Barrier, mpsc, watch};
 use tokio::task::JoinSet;
+
+use tokio::time::Instant;
 
 use crate::Error;
 use crate::cli::Mode;
@@ -54,7 +56,7 @@ impl Crowd {
 pub struct Response {
     /// The buyer's number.
     pub buyer: u32,
-    /// Microseconds from the start of the sale to the response.
+    /// Microseconds from the buyer's arrival to the response.
     pub wait_us: u64,
     /// The result of the purchase.
     pub outcome: Outcome,
@@ -125,9 +127,10 @@ pub async fn serve<I: Inventory>(
 
             let outcome = shop.buy(mode, &item, buyer, pause).await.into();
 
-            // The wait counts from the start of the sale, not from the first poll of this buyer.
+            // The wait counts from the planned arrival, since a busy process polls a buyer late.
             let started: &Instant = start_time.get_or_init(Instant::now);
-            let wait_us = started.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
+            let wait = started.elapsed().saturating_sub(arrival);
+            let wait_us = wait.as_micros().try_into().unwrap_or(u64::MAX);
             // The receiver is dropped if the run is aborted.
             let _ = responses.send(Response { buyer, wait_us, outcome });
         });

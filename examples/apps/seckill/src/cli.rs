@@ -11,9 +11,9 @@ use crate::Error;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0    every mode kept its guarantees; the verdict INCOMPLETE counts buyers who were not served
-  1    a mode broke a guarantee: a protected mode oversold or lost an order, or a mode
-       with fencing did not refuse the write of --stall
+  0    every mode kept its guarantees, even if some buyers were not served
+  1    a mode broke a guarantee: a protected mode oversold or lost an order, or
+       a mode with fencing did not refuse the write of --stall
   2    an argument is invalid, or a server cannot be used
   130  interrupted (143: terminated)";
 
@@ -152,7 +152,7 @@ pub enum Mode {
     Lock,
     /// Under the lock, and the database refuses writes of older holders.
     Fenced,
-    /// One conditional update, no lock.
+    /// A conditional update and then an insert, no lock.
     Atomic,
     /// As `Fenced`, with one critical section for all buyers that wait in a process.
     Combined,

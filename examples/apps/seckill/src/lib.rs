@@ -42,9 +42,11 @@ use cache_lock::LockError;
 use example_support::{Signal, Unusable};
 
 use crate::inventory::InventoryError;
+use crate::report::PartialReport;
+
 use crate::shop::PurchaseError;
 
-/// An error that ends a run without a report.
+/// An error that ends a run without a full report.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -54,6 +56,10 @@ pub enum Error {
     /// A configured server cannot be used.
     #[error(transparent)]
     Unusable(#[from] Unusable),
+    /// Redis failed during the run.
+    #[error(transparent)]
+    Incomplete(#[from] PartialReport),
+
     /// The lock manager could not be set up.
     #[error(transparent)]
     Lock(#[from] LockError),
@@ -77,7 +83,7 @@ pub enum Error {
         /// The cause.
         source: std::io::Error,
     },
-    /// Ctrl-C or SIGTERM.
+    /// Ctrl-C, SIGTERM or SIGHUP.
     #[error("{0}")]
     Signal(#[from] Signal),
 }

@@ -9,7 +9,7 @@ use clap::Parser;
 use example_support::{end, print};
 use seckill::cli::Options;
 use seckill::plot::Strip;
-use seckill::report::Report;
+use seckill::report::{Report, wrapped};
 use seckill::run::Run;
 use seckill::{Error, plot, worker};
 
@@ -35,10 +35,19 @@ async fn run(options: Options) -> Result<bool, Error> {
     let run = Run::prepare(options).await?;
     let header = run.header();
     if !json {
-        print(&header);
+        print(&wrapped(&header));
     }
 
-    let report = run.start().await?;
+    let report = match run.start().await {
+        Err(Error::Incomplete(partial)) => {
+            print(&if json { partial.json()? + "\n" } else { format!("\n{}", partial.text()) });
+
+            // A broken guarantee matters more than the outage.
+            return if partial.finished.is_ok() { Err(partial.into()) } else { Ok(false) };
+        }
+        report => report?,
+    };
+
     if let Some(path) = picture {
         fs::write(&path, draw(&header, &report)).map_err(|error| plot_error(&path, error))?;
     }

@@ -73,8 +73,8 @@ fn grid(out: &mut String, axis: &Axis, bottom: f64) {
     line(
         out,
         &format!(
-            "<text x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">time from the start of the \
-             sale to the response</text>",
+            "<text x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">time from a buyer's \
+             arrival to the response</text>",
             f64::midpoint(LEFT, WIDTH - RIGHT),
             bottom + 38.0
         ),

@@ -1,11 +1,16 @@
 //! The results of a run. The submodules judge them, and format them as text and as JSON.
 
 mod json;
+mod partial;
+
 mod text;
 mod verdict;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+pub use self::partial::PartialReport;
+pub use self::text::wrapped;
 
 use crate::audit::Audit;
 use crate::buyers::{Outcome, Response, STALLED_BUYER};

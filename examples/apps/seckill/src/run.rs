@@ -1,6 +1,10 @@
 //! Runs each mode in turn, on separate items.
 
+mod header;
+mod monitor;
+
 use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Write as _};
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -10,6 +14,8 @@ use example_support::{RedisStats, SENT_FOR_LOCKS, clean_up_or_warn, try_join_all
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
+use self::monitor::Monitor;
+
 use crate::Error;
 use crate::audit::Audit;
 use crate::buyers::{self, Crowd, Response};
@@ -17,8 +23,8 @@ use crate::cli::{Mode, Options};
 use crate::inventory::{Inventory, LocalInventory};
 use crate::model::Item;
 use crate::processes::{LockCounts, Process};
-use crate::report::{ModeReport, Report, Sale};
-use crate::server::{DATABASE_HINT, Mongo, MongoInventory, mongodb_for};
+use crate::report::{ModeReport, PartialReport, Report, Sale};
+use crate::server::{Mongo, MongoInventory, mongodb_for};
 use crate::shop::{self, Shop};
 use crate::worker::{self, Job};
 
@@ -29,6 +35,9 @@ pub struct Run {
     /// A unique ID that is part of every name on the shared servers.
     id: String,
     locks: LockManager,
+    /// `None` if no mode needs Redis.
+    monitor: Option<Monitor>,
+
     redis: Option<RedisStats>,
     redis_version: Option<String>,
     mongodb: Option<Mongo>,
@@ -38,10 +47,12 @@ impl Run {
     /// Connects to the servers in `options`.
     ///
     /// # Errors
-    /// [`Error::Unusable`] within five seconds.
+    /// [`Error::Unusable`] within seconds, also if Redis responds but grants no locks.
     pub async fn prepare(options: Options) -> Result<Self, Error> {
         let id = unique();
         let locks = options.servers.locks().await?;
+        let monitor = check_redis(&options, &id).await?;
+
         let mongodb = match options.servers.mongodb() {
             Some(url) => Some(mongodb_for(url, &database_of(&id)).await?),
             None => None,
@@ -57,55 +68,26 @@ impl Run {
         };
 
         locks.install()?;
-        Ok(Self { options, id, locks, redis, redis_version, mongodb })
-    }
-
-    /// Describes the sale and its servers.
-    #[must_use]
-    pub fn header(&self) -> String {
-        let Options { buyers, items, stock, think, spread, processes, .. } = &self.options;
-
-        let locks = match self.options.servers.redis() {
-            Some(url) => match &self.redis_version {
-                Some(version) => format!("Redis {version} at {url}"),
-                None => format!("Redis at {url}"),
-            },
-            None => "in memory; use --redis URL to share them between processes".to_owned(),
-        };
-
-        let inventory = match (self.options.servers.mongodb(), &self.mongodb) {
-            (Some(url), Some(mongodb)) => {
-                format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database())
-            }
-            _ => format!("in memory; {DATABASE_HINT}"),
-        };
-
-        let where_from = match processes {
-            1 => "this process".to_owned(),
-            number => format!("{number} processes"),
-        };
-        let when = if spread.is_zero() { String::new() } else { format!(" over {spread:?}") };
-
-        format!(
-            "Seckill: {buyers} buyers from {where_from}{when}, items: {items}, units of each: {stock}, \
-             think time: {think:?}\n\
-             Locks: {locks}\n\
-             Inventory: {inventory}\n"
-        )
+        Ok(Self { options, id, locks, monitor, redis, redis_version, mongodb })
     }
 
     /// Runs the modes and cleans up.
     ///
     /// # Errors
-    /// When a server failure leaves the result of the sale unknown, or on Ctrl-C or SIGTERM.
-    pub async fn start(self) -> Result<Report, Error> {
+    /// When a server failure leaves the result of the sale unknown, or on a signal. If Redis fails,
+    /// [`Error::Incomplete`] has the results of the other modes.
+    pub async fn start(mut self) -> Result<Report, Error> {
         let report = match &self.mongodb {
             Some(mongodb) => {
                 self.run_and_discard(MongoInventory::new(mongodb.database(&self.database()))).await
             }
             None => self.run_and_discard(LocalInventory::default()).await,
         };
+
         self.locks.shutdown().await;
+        if let Some(monitor) = &self.monitor {
+            monitor.shutdown().await;
+        }
         report
     }
 
@@ -113,7 +95,7 @@ impl Run {
         database_of(&self.id)
     }
 
-    async fn run_and_discard<I: Inventory>(&self, inventory: I) -> Result<Report, Error> {
+    async fn run_and_discard<I: Inventory>(&mut self, inventory: I) -> Result<Report, Error> {
         let report = until_signal(self.run_modes(&inventory)).await;
 
         if !self.options.keep {
@@ -123,12 +105,54 @@ impl Run {
         report
     }
 
-    async fn run_modes<I: Inventory>(&self, inventory: &I) -> Result<Report, Error> {
-        let mut modes = Vec::new();
+    async fn run_modes<I: Inventory>(&mut self, inventory: &I) -> Result<Report, Error> {
+        let mut finished = Report { modes: Vec::new() };
+        let mut skipped = Vec::new();
+
         for mode in self.options.modes() {
-            modes.push(self.run_mode(inventory, mode).await?);
+            if mode.takes_lock() && !skipped.is_empty() {
+                skipped.push(mode);
+                continue;
+            }
+
+            match self.run_monitored(inventory, mode).await {
+                Err(Error::Unusable(outage)) => {
+                    let _ = writeln!(io::stderr(), "seckill: {outage}");
+                    self.redis = None;
+                    skipped.push(mode);
+                }
+                report => finished.modes.push(report?),
+            }
         }
-        Ok(Report { modes })
+
+        if skipped.is_empty() {
+            Ok(finished)
+        } else {
+            Err(PartialReport { finished, skipped }.into())
+        }
+    }
+
+    /// Runs a mode, and ends it with [`Error::Unusable`] if Redis stops granting locks.
+    async fn run_monitored<I: Inventory>(
+        &self,
+        inventory: &I,
+        mode: Mode,
+    ) -> Result<ModeReport, Error> {
+        let sale = self.run_mode(inventory, mode);
+        let Some(monitor) = self.monitor.as_ref().filter(|_| mode.takes_lock()) else {
+            return sale.await;
+        };
+
+        let report = tokio::select! {
+            report = sale => report,
+            outage = monitor.outage() => return Err(outage.into()),
+        };
+
+        // The workers or the buyers may have noticed the outage before the monitor did.
+        if !report.as_ref().is_ok_and(|report| report.errors == 0) {
+            monitor.check().await?;
+        }
+        report
     }
 
     async fn run_mode<I: Inventory>(&self, inventory: &I, mode: Mode) -> Result<ModeReport, Error> {
@@ -167,7 +191,8 @@ impl Run {
     }
 
     async fn redis_commands(&self) -> Option<u64> {
-        self.redis.as_ref()?.count().await
+        let probes = self.monitor.as_ref().map_or(0, Monitor::scripts);
+        self.redis.as_ref()?.count().await?.checked_sub(probes)
     }
 
     /// Starts the buyers and collects their responses.
@@ -243,6 +268,20 @@ impl Run {
         let counts = try_join_all(running).await?;
         Ok(shares.zip(counts).collect())
     }
+}
+
+/// Checks that Redis grants the locks that the modes need, if they need any.
+async fn check_redis(options: &Options, run: &str) -> Result<Option<Monitor>, Error> {
+    let takes_lock = options.modes().into_iter().any(Mode::takes_lock);
+    let Some(url) = options.servers.redis().filter(|_| takes_lock) else { return Ok(None) };
+
+    let monitor = Monitor::connect(url, run).await?;
+    monitor.check().await?;
+    if options.modes().into_iter().any(Mode::is_fenced) {
+        monitor.check_fencing().await?;
+    }
+
+    Ok(Some(monitor))
 }
 
 /// The buyers' responses and the lock counts.

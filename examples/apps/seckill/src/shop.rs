@@ -214,7 +214,7 @@ impl<I: Inventory> Shop<I> {
         item_id: &str,
         buyer: u32,
     ) -> Result<Purchase, PurchaseError> {
-        tokio::time::sleep(self.think).await;
+        self.think().await;
         if !self.inventory.take_piece(item_id).await? {
             return Ok(Purchase::SoldOut);
         }
@@ -223,9 +223,17 @@ impl<I: Inventory> Shop<I> {
         Ok(Purchase::Bought)
     }
 
+    /// Stands for the work between the read and the writes.
+    async fn think(&self) {
+        // Even a sleep of zero would wait for the timer's next tick.
+        if !self.think.is_zero() {
+            tokio::time::sleep(self.think).await;
+        }
+    }
+
     async fn think_or_freeze(&self, pause: Pause, read: &Item) -> Result<(), InventoryError> {
         let Pause::Freeze { asleep } = pause else {
-            tokio::time::sleep(self.think).await;
+            self.think().await;
             return Ok(());
         };
 

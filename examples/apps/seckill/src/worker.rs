@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use cache_lock::LockManager;
+
 use child_process::Child;
 use example_support::{ServerUrl, locks_on};
 use serde::{Deserialize, Serialize};
@@ -68,7 +70,16 @@ pub(crate) async fn finish(
 /// When communication with a server or the parent fails.
 pub async fn work() -> Result<(), Error> {
     let (job, mut start_signal) = child_process::accept::<Job, ()>()?;
-    let (locks, mongodb) = tokio::try_join!(locks_on(&job.redis), mongodb_at(&job.mongodb))?;
+
+    // The modes without a lock still run after Redis has failed.
+    let locks = async {
+        if job.crowd.mode.takes_lock() {
+            locks_on(&job.redis).await
+        } else {
+            Ok(LockManager::in_memory())
+        }
+    };
+    let (locks, mongodb) = tokio::try_join!(locks, mongodb_at(&job.mongodb))?;
     locks.install()?;
     let before = locks.stats();
 

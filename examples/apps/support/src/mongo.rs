@@ -114,8 +114,18 @@ pub async fn mongodb_for(url: &ServerUrl, database: &str) -> Result<Mongo, Unusa
 /// # Errors
 /// Those of the server.
 pub async fn drop_collections(database: &Database) -> mongodb::error::Result<()> {
-    for name in database.list_collection_names().await? {
-        database.collection::<Document>(&name).drop().await?;
+    loop {
+        let names = database.list_collection_names().await?;
+        if names.is_empty() {
+            break;
+        }
+
+        for name in names {
+            database.collection::<Document>(&name).drop().await?;
+        }
+
+        // The last writes of an interrupted run can create a dropped collection again.
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 
     // A sharded cluster keeps listing an empty database, which only an administrator may remove.

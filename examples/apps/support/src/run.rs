@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use crate::{Signal, shutdown_signal};
+use crate::signals::{Signal, hangup, shutdown_signal};
 
 /// The timeout for dropping the database, so that a failed run does not hang on the server.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ pub async fn try_join_all<T: Send + 'static, E: From<io::Error> + Send + 'static
     Ok(results.into_values().collect())
 }
 
-/// Runs `work`, and cancels it on Ctrl-C or SIGTERM.
+/// Runs `work`, and cancels it on Ctrl-C, SIGTERM or SIGHUP.
 ///
 /// # Errors
 /// The error of `work`, or the signal.
@@ -40,6 +40,8 @@ pub async fn until_signal<T, E: From<Signal>>(
     tokio::select! {
         result = work => result,
         signal = shutdown_signal() => Err(signal.into()),
+
+        () = hangup() => Err(Signal::Terminate.into()),
     }
 }
 

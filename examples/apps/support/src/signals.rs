@@ -6,7 +6,7 @@ pub enum Signal {
     /// Ctrl-C.
     #[error("interrupted")]
     Interrupt,
-    /// SIGTERM.
+    /// SIGTERM, or the end of a run's terminal.
     #[error("terminated")]
     Terminate,
 }
@@ -43,4 +43,31 @@ pub fn shutdown_signal() -> impl Future<Output = Signal> {
 pub async fn shutdown_signal() -> Signal {
     let _ = tokio::signal::ctrl_c().await;
     Signal::Interrupt
+}
+
+/// Waits for SIGHUP, which a closed terminal sends.
+pub(crate) async fn hangup() {
+    #[cfg(unix)]
+    if !ignores_hangup()
+        && let Ok(mut hangups) =
+            tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())
+        && hangups.recv().await.is_some()
+    {
+        return;
+    }
+
+    std::future::pending().await
+}
+
+/// Whether the process runs under nohup, whose effect a handler would undo. Only Linux reports it.
+/// Elsewhere, output that goes to no terminal is taken as the sign.
+#[cfg(unix)]
+fn ignores_hangup() -> bool {
+    use std::io::IsTerminal as _;
+
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    match status.lines().find_map(|line| line.strip_prefix("SigIgn:")) {
+        Some(mask) => u128::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1),
+        None => !std::io::stdout().is_terminal(),
+    }
 }

@@ -1,51 +1,45 @@
 //! The generated passages of the README's section on speed. Each lies between two HTML comments.
 
-use super::{format::Table, sale, targets};
+use super::{
+    format::{markdown, rate},
+    sale, targets,
+};
 use crate::run::Results;
 
-/// The cases of [`targets::table`] that the README shows, each with the start of its sentence.
-const ROWS: [[&str; 2]; 5] = [
-    [
+/// The cases of [`targets::table`] that the README shows, each with its name there and the number
+/// of locks that its time covers.
+const ROWS: [(&str, &str, f64); 5] = [
+    (
         "4 processes with 250 callers each on one key",
-        "1,000 callers in 4 processes pass through one lock in",
-    ],
-    [
-        "8 callers on separate keys, 4,000 locks each, unfenced",
-        "8 callers take 32,000 free, unfenced locks in",
-    ],
-    [
-        "64 callers on separate keys, 750 locks each, unfenced",
-        "64 callers take 48,000 such locks in",
-    ],
-    ["one caller, free lock, unfenced", "A lone caller takes one in"],
-    [
-        "8 callers, replies delayed by 0.5 ms, unfenced",
-        "With replies delayed by 0.5 ms, 8 callers take 4,800 such locks in",
-    ],
+        "1,000 callers in 4 processes, one key",
+        1000.0,
+    ),
+    ("one caller, free lock, unfenced", "1 caller, free and unfenced", 1.0),
+    ("8 callers on separate keys, 4,000 locks each, unfenced", "8 such callers", 32_000.0),
+    ("64 callers on separate keys, 750 locks each, unfenced", "64 such callers", 48_000.0),
+    ("8 callers, replies delayed by 0.5 ms, unfenced", "8, with replies delayed by 0.5 ms", 4800.0),
 ];
 
 /// Replaces each passage for which the run has all figures.
 pub(super) fn updated(readme: &str, locks: &[Results<'_>], sale: Option<&Results<'_>>) -> String {
-    let passages =
-        [("sale", sale.and_then(sale::headline)), ("locks", targets::table(locks).and_then(list))];
+    let passages = [("sale", sale.and_then(sale::headline)), ("locks", rates(locks))];
     passages.into_iter().fold(readme.to_owned(), |readme, (name, text)| {
         text.and_then(|text| replaced(&readme, name, &text)).unwrap_or(readme)
     })
 }
 
-fn list(targets: Table) -> Option<String> {
-    let mut list = String::new();
-    for [what, start] in ROWS {
-        let [_, name, ours, other, ..] = &targets.iter().find(|line| line[0] == what)?[..] else {
-            return None;
-        };
+fn rates(results: &[Results<'_>]) -> Option<String> {
+    let heads = ["locks a second", "compared with", "cache-lock", "other"];
+    let mut table = vec![heads.map(str::to_owned).to_vec()];
 
-        // The settings follow the name.
-        let name = name.split(',').next()?;
-        list += &format!("- {start} {ours}, against {other} with {name}.\n");
+    for (what, name, locks) in ROWS {
+        let (other, times) = targets::times(results, what)?;
+        let ours = rate(times.numerator / locks);
+        let theirs = rate(times.denominator / locks);
+        table.push(vec![name.to_owned(), other.to_owned(), ours, theirs]);
     }
 
-    Some(list)
+    Some(markdown(&table))
 }
 
 /// Returns `None` if the README has no passage of this name.
@@ -79,7 +73,7 @@ mod tests {
 
     #[test]
     fn full_run_measures_every_row() {
-        for [what, ..] in ROWS {
+        for (what, ..) in ROWS {
             assert!(targets::exists(what), "{what}");
         }
     }

@@ -100,6 +100,15 @@ pub(super) fn table(results: &[Results<'_>]) -> Option<Table> {
     (table.len() > 1).then_some(table)
 }
 
+/// What a line of [`table`] is compared with, and both times.
+pub(super) fn times(results: &[Results<'_>], what: &str) -> Option<(&'static str, Comparison)> {
+    let target = TARGETS.iter().find(|target| target.what == what)?;
+    let (_, other, comparison) = target.compare(results)?;
+
+    let kind = other.case.kind;
+    Some((if kind.is_peer() { kind.name() } else { "raw commands" }, comparison))
+}
+
 /// Whether a full run has a line of [`table`] with this first cell.
 #[cfg(test)]
 pub(super) fn exists(what: &str) -> bool {
@@ -113,13 +122,22 @@ pub(super) fn published(mut table: Table) -> Table {
 }
 
 impl Target {
-    fn line(&self, results: &[Results<'_>]) -> Option<Vec<String>> {
+    /// Our case, the other one, and the comparison of their times.
+    fn compare<'a>(
+        &self,
+        results: &'a [Results<'_>],
+    ) -> Option<(&'a Measured, &'a Measured, Comparison)> {
         let results = results.iter().find(|results| results.plan.workload == self.workload)?;
         let ours = results.find(self.ours, self.variant)?;
         let other = self.fastest_other(results)?;
 
         let times = |case: &Measured| case.samples.iter().map(self.measure).collect::<Vec<_>>();
-        let comparison = Comparison::new(&times(ours), &times(other))?;
+        Some((ours, other, Comparison::new(&times(ours), &times(other))?))
+    }
+
+    fn line(&self, results: &[Results<'_>]) -> Option<Vec<String>> {
+        let (ours, other, comparison) = self.compare(results)?;
+
         let has_errors = ours.samples.iter().any(|sample| sample.errors > 0);
         let verdict =
             if comparison.ratio() <= self.limit && !has_errors { "met" } else { "missed" };

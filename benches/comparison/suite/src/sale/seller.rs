@@ -187,8 +187,7 @@ async fn in_transaction(
     let sale = session.start_transaction().and_run(context, |session, (items, shop, buyers)| {
         Box::pin(async move {
             let mut items = items.session(session);
-            let served =
-                served(items.find_for_update(doc! { "_id": item }).await?, buyers);
+            let served = served(items.find_for_update(doc! { "_id": item }).await?, buyers);
             if !served.is_empty() {
                 items.update_one(doc! { "_id": item }, decrement(served)).await?;
                 shop.orders.insert_many(orders(item, served)).session(session).await?;

@@ -14,8 +14,12 @@ impl Report {
     /// # Errors
     /// None in practice. The result is that of serde_json.
     pub fn json(&self) -> serde_json::Result<String> {
+        self.json_with_verdict(self.is_ok())
+    }
+
+    pub(super) fn json_with_verdict(&self, ok: bool) -> serde_json::Result<String> {
         let modes = self.modes.iter().map(JsonMode::from).collect();
-        serde_json::to_string(&JsonReport { modes, ok: self.is_ok() })
+        serde_json::to_string(&JsonReport { modes, ok })
     }
 }
 

@@ -4,6 +4,8 @@ use std::io::Write as _;
 
 use tabwriter::{Alignment, TabWriter};
 
+use textwrap::WordSplitter;
+
 use super::{ModeReport, Report, Stall};
 use crate::cli::Mode;
 use crate::latency::human;
@@ -11,6 +13,8 @@ use crate::processes::{LockCounts, Process, share};
 
 /// The maximum number of distinct errors that are listed. The rest are summarized.
 const REASONS_SHOWN: usize = 5;
+
+const COLUMNS: usize = 80;
 
 impl Report {
     /// A histogram of the waits for each mode.
@@ -22,45 +26,51 @@ impl Report {
             .collect()
     }
 
-    /// The table, remarks and verdict.
+    /// The tables, remarks and verdict.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut text = self.table() + &self.shares() + "\n";
-
-        for mode in &self.modes {
-            for note in mode.note().into_iter().chain(mode.note_on_groups()) {
-                text += &format!("{note}.\n");
-            }
-            text += &mode.error_lines();
-        }
-
-        text + &self.verdict() + "\n"
+        self.tables_and_notes() + &wrapped(&self.verdict()) + "\n"
     }
 
-    fn table(&self) -> String {
+    pub(super) fn tables_and_notes(&self) -> String {
+        let mut notes = String::new();
+        for mode in &self.modes {
+            for note in mode.note().into_iter().chain(mode.note_on_groups()) {
+                notes += &format!("{note}.\n");
+            }
+            notes += &mode.error_lines();
+        }
+
+        format!("{}\n{}{}\n{}", self.sales(), self.costs(), self.shares(), wrapped(&notes))
+    }
+
+    fn sales(&self) -> String {
         let head = [
             "mode",
             "sold",
             "left",
-            "oversold",
+            "beyond stock",
+            "not deducted",
             "lost",
             "turned away",
             "errors",
-            "wall",
-            "buyers/s",
-            "p50",
-            "p99",
-            "Redis/buyer",
-            "local",
         ];
         let mut rows = vec![head.map(str::to_owned)];
-        rows.extend(self.modes.iter().map(ModeReport::row));
+        rows.extend(self.modes.iter().map(ModeReport::sales_row));
 
         let mut text = aligned(&rows);
         if self.modes.iter().any(ModeReport::has_expected_damage) {
             text += "* expected: nothing in this mode prevents it\n";
         }
         text
+    }
+
+    fn costs(&self) -> String {
+        let head = ["mode", "wall", "buyers/s", "p50", "p99", "Redis/buyer", "local"];
+        let mut rows = vec![head.map(str::to_owned)];
+        rows.extend(self.modes.iter().map(ModeReport::costs_row));
+
+        aligned(&rows)
     }
 
     /// The table of each process's share of the sales and of the lock acquisitions.
@@ -94,18 +104,26 @@ impl ModeReport {
         redis.into_iter().chain(local).chain(group).collect()
     }
 
-    fn row(&self) -> [String; 13] {
+    fn sales_row(&self) -> [String; 8] {
         let mark = if self.has_expected_damage() { " *" } else { "" };
-        let quantile = |quantile| human(self.waits.quantile_us(quantile));
 
         [
             format!("{}{mark}", self.mode.name()),
             self.audit.sold.to_string(),
             self.audit.left.to_string(),
+            self.audit.beyond_stock().to_string(),
             self.audit.oversold.to_string(),
             self.audit.lost.to_string(),
             self.turned_away.to_string(),
             self.errors.to_string(),
+        ]
+    }
+
+    fn costs_row(&self) -> [String; 7] {
+        let quantile = |quantile| human(self.waits.quantile_us(quantile));
+
+        [
+            self.mode.name().to_owned(),
             human(self.wall.as_micros().try_into().unwrap_or(u64::MAX)),
             format!("{:.0}", self.throughput),
             quantile(0.50),
@@ -163,19 +181,32 @@ impl ModeReport {
                 )
             }
             (_, Mode::Naive) => format!(
-                "{name}: {} of {} orders did not reduce the stock; without a lock, buyers overwrite \
-                 each other's updates",
-                self.audit.oversold, self.audit.sold
+                "{name}: of {} orders, {} went beyond the stock, and {} were not deducted from it; \
+                 without a lock, buyers overwrite each other's updates",
+                self.audit.sold,
+                self.audit.beyond_stock(),
+                self.audit.oversold
             ),
             (_, Mode::Atomic) => format!(
-                "{name}: a purchase that is one update of one document needs no lock; a purchase \
-                 of several steps does"
+                "{name}: one conditional update takes a unit without a lock; the order is a second \
+                 write, so a crash between the two loses the unit"
             ),
             _ => return None,
         };
 
         Some(text)
     }
+}
+
+/// Breaks the lines that do not fit into a terminal. A name or a URL stays whole.
+#[must_use]
+pub fn wrapped(text: &str) -> String {
+    let options = textwrap::Options::new(COLUMNS)
+        .subsequent_indent("  ")
+        .word_splitter(WordSplitter::NoHyphenation)
+        .break_words(false);
+
+    Vec::from_iter(text.split('\n').map(|line| textwrap::fill(line, &options))).join("\n")
 }
 
 fn process_row(mode: Mode, number: u32, process: &Process, all_bought: u64) -> [String; 8] {

@@ -21,7 +21,7 @@ pub(super) async fn buy<I: Inventory>(
         return Ok(Purchase::SoldOut);
     }
 
-    tokio::time::sleep(shop.think).await;
+    shop.think().await;
 
     shop.inventory.write_stock(item_id, item.stock - 1).await?;
     shop.inventory.insert_order(&Order::new(item_id, buyer, None)).await?;

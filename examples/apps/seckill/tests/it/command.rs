@@ -39,3 +39,8 @@ pub(crate) fn sound_row(output: &Output) -> Value {
 pub(crate) fn number(row: &Value, name: &str) -> i64 {
     row[name].as_i64().unwrap_or_else(|| panic!("{name} is no integer in {row}"))
 }
+
+/// The text in one line, with single spaces.
+pub(crate) fn prose(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}

@@ -1,6 +1,6 @@
 //! Runs without any server.
 
-use crate::command::{SMALL_SALE, json, number, seckill, sound_row};
+use crate::command::{SMALL_SALE, json, number, prose, seckill, sound_row};
 use serde_json::Value;
 
 #[test]
@@ -140,7 +140,7 @@ fn a_frozen_buyer_does_damage_under_the_lock_and_none_under_the_fence() {
 fn histograms_appear_only_on_request() {
     let has_histogram = |flags: &[&str]| {
         let stdout = seckill(&[&["--buyers", "100"], flags].concat()).stdout;
-        assert!(stdout.lines().last().is_some_and(|line| line.starts_with("OK")), "{stdout}");
+        assert!(stdout.contains("\nOK: "), "{stdout}");
         (stdout.contains("Waits of fenced"), stdout.contains('█'))
     };
     assert_eq!(has_histogram(&[]), (false, false));
@@ -163,7 +163,7 @@ fn the_report_names_the_stores_and_the_result() {
         "OK: an order for every unit sold in fenced, atomic, combined; orders and stock disagree \
          in naive, lock, as expected.",
     ] {
-        assert!(output.stdout.contains(part), "{part:?} is missing in:\n{}", output.stdout);
+        assert!(prose(&output.stdout).contains(part), "{part:?} is missing in:\n{}", output.stdout);
     }
 
     assert_eq!(
@@ -172,6 +172,16 @@ fn the_report_names_the_stores_and_the_result() {
         "once for each mode:\n{}",
         output.stdout
     );
+}
+
+#[test]
+fn output_fits_into_80_columns() {
+    let output = seckill(&["--stall", "--histograms", "--spread", "10ms"]);
+
+    assert_eq!(output.code, Some(0), "{output:?}");
+    for line in output.stdout.lines() {
+        assert!(line.chars().count() <= 80, "{line}");
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use test_support::Output;
 use crate::command::seckill;
 
 #[track_caller]
-fn assert_one_sentence(output: &Output, parts: &[&str]) {
+pub(crate) fn assert_one_sentence(output: &Output, parts: &[&str]) {
     assert_eq!(output.code, Some(2), "{output:?}");
     assert_eq!(output.stdout, "", "no report, and no run on anything else");
     assert_eq!(output.stderr.lines().count(), 1, "{output:?}");

@@ -9,6 +9,7 @@ mod failures;
 #[cfg(feature = "mongodb")]
 mod fleet;
 mod inventory;
+mod outages;
 mod report;
 #[cfg(feature = "mongodb")]
 #[path = "../../../support/dumps/restore.rs"]
@@ -19,3 +20,4 @@ mod rights;
 mod servers;
 #[cfg(all(unix, feature = "mongodb"))]
 mod signals;
+mod waits;

@@ -11,6 +11,8 @@ use seckill::report::{ModeReport, Report, Sale};
 use seckill::shop::PurchaseError;
 use serde_json::{Value, json};
 
+use crate::command::prose;
+
 /// The report of a sale in which every buyer bought, except for `failures`.
 fn report(failures: &[(&str, u32)], audit: Audit) -> Report {
     let failed = failures
@@ -31,17 +33,31 @@ fn the_verdict_counts_unserved_buyers_and_names_the_main_reason() {
     let unserved_summary = report(&[("gone", 3), ("late", 7)], Audit::default());
     let text = unserved_summary.text();
     let verdict = "INCOMPLETE: 10 of 100 buyers in lock were not served (7 of them: late); \
-                   an order for every unit sold in lock.\n";
-    assert!(text.ends_with(verdict), "{text}");
+                   an order for every unit sold in lock.";
+    assert!(prose(&text).ends_with(verdict), "{text}");
     assert!(text.contains("lock: 7 x late.\nlock: 3 x gone.\n"), "{text}");
     assert!(unserved_summary.is_ok(), "nothing is oversold or lost");
 
     let damaged = report(&[("gone", 3)], Audit { oversold: 2, ..Audit::default() });
     let text = damaged.text();
-    let verdict = "FAILED: lock oversold 2 and lost 0; 3 of 100 buyers in lock were not served \
-                   (gone).\n";
-    assert!(text.ends_with(verdict), "{text}");
+    let verdict = "FAILED: lock did not deduct 2 orders, and lost 0; 3 of 100 buyers in lock were \
+                   not served (gone).";
+    assert!(prose(&text).ends_with(verdict), "{text}");
     assert!(!damaged.is_ok());
+}
+
+#[test]
+fn orders_beyond_the_stock_are_shown_apart_from_those_not_deducted() {
+    for (stock, beyond) in [(600, "400"), (6000, "0")] {
+        let mut report = report(&[], Audit { sold: 1000, left: stock - 6, oversold: 994, lost: 0 });
+        report.modes[0].mode = Mode::Naive;
+        let text = report.text();
+
+        assert_eq!(rows(&text, "naive")[0][4..6], [beyond, "994"], "{text}");
+        let note =
+            format!("of 1000 orders, {beyond} went beyond the stock, and 994 were not deducted");
+        assert!(prose(&text).contains(&note), "{text}");
+    }
 }
 
 #[test]
@@ -98,7 +114,7 @@ fn rows<'a>(text: &'a str, first: &str) -> Vec<Vec<&'a str>> {
 fn the_share_of_local_hand_overs_is_that_of_all_processes_together() {
     let report = sale(Mode::Fenced, &[counts(4, 3), counts(4, 1)]);
     let text = report.text();
-    let [all, first, second] = &rows(&text, "fenced")[..] else { panic!("{text}") };
+    let [_, all, first, second] = &rows(&text, "fenced")[..] else { panic!("{text}") };
     assert!(all.ends_with(&["0.75", "50.0%"]), "{text}");
     assert_eq!(first[1..], ["1", "4", "2", "50.0%", "4", "3", "75.0%"], "{text}");
     assert_eq!(second[1..], ["2", "4", "2", "50.0%", "4", "1", "25.0%"], "{text}");
@@ -117,7 +133,7 @@ fn the_share_of_local_hand_overs_is_that_of_all_processes_together() {
 fn a_process_that_died_has_no_lock_counts() {
     let report = sale(Mode::Lock, &[None, counts(5, 4)]);
     let text = report.text();
-    let [all, dead, alive] = &rows(&text, "lock")[..] else { panic!("{text}") };
+    let [_, all, dead, alive] = &rows(&text, "lock")[..] else { panic!("{text}") };
     assert_eq!(all.last(), Some(&"80.0%"), "{text}");
     assert_eq!(dead[1..], ["1", "4", "2", "50.0%", "-", "-", "-"], "{text}");
     assert_eq!(alive[1..], ["2", "4", "2", "50.0%", "5", "4", "80.0%"], "{text}");
@@ -134,8 +150,8 @@ fn there_are_no_shares_of_a_single_process_nor_without_locks() {
         let report = sale(mode, locks);
         let text = report.text();
         let row = &rows(&text, mode.name())[..];
-        assert_eq!(row.len(), 1, "{text}");
-        assert_eq!(row[0].last(), Some(&if mode.takes_lock() { "75.0%" } else { "-" }), "{text}");
+        assert_eq!(row.len(), 2, "{text}");
+        assert_eq!(row[1].last(), Some(&if mode.takes_lock() { "75.0%" } else { "-" }), "{text}");
         let json = report.json().expect("it has numbers");
         assert!(json.contains(r#""processes":null"#), "{json}");
     }

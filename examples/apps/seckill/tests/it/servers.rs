@@ -1,11 +1,13 @@
 //! Runs on a real Redis and MongoDB, in one process and in several.
 
-use crate::command::{SMALL_SALE, json, number, seckill, sound_row, start};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::command::{SMALL_SALE, json, number, prose, seckill, sound_row, start};
 use mongodb::Client;
 use mongodb::bson::doc;
 use seckill::model::{Item, Order};
 use test_support::{
-    Cluster, Data, MongoServer, Output, Proxy, RedisServer, ReplicatedRedis, wait_until,
+    Cluster, Data, MongoServer, Output, Proxy, RedisServer, ReplicatedRedis, Verdict, wait_until,
 };
 
 const FENCED: [&str; 3] = ["fenced", "combined", "fleet"];
@@ -100,15 +102,23 @@ fn several_processes_sell_every_unit_once_in_groups() {
 /// compares its figure with the commands seen on the wire.
 #[test]
 fn the_commands_of_the_report_are_those_that_clients_sent() {
+    /// The commands with which the run checks Redis.
+    static PROBES: AtomicU64 = AtomicU64::new(0);
+
     let redis = RedisServer::start();
     redis.cli(&["CONFIG", "RESETSTAT"]);
-    let proxy = Proxy::start(redis.port());
+    let proxy = Proxy::with_rule(redis.port(), |command, _| {
+        if command.iter().any(|word| word.starts_with("seckill:probe:")) {
+            PROBES.fetch_add(1, Relaxed);
+        }
+        Verdict::Pass
+    });
     let url = redis.url_through(proxy.port());
     let sale = ["--mode", "lock", "--processes", "4", "--json"];
     let servers = ["--redis", &url, "--mongodb", MongoServer::start().uri()];
     let row = sound_row(&seckill(&[&servers[..], &sale].concat()));
 
-    let sent = proxy.commands();
+    let sent = proxy.commands() - PROBES.load(Relaxed);
     let calls = redis.cli(&["INFO", "commandstats"]);
     let times = |command: &str| {
         let prefix = format!("cmdstat_{command}:calls=");
@@ -238,8 +248,8 @@ fn buyers_without_a_response_are_in_the_verdict() {
     let arguments = ["--mode", "fenced", "--processes", "2", "--buyers", "20"];
     let output = on(&redis, &[&arguments[..], &["--crash-after", "claim"]].concat());
     assert_eq!(output.code, Some(0), "nothing is oversold or lost: {output:?}");
-    let verdict = output.stdout.lines().last().unwrap_or_default();
-    assert!(verdict.starts_with("INCOMPLETE: ") && !verdict.contains("OK"), "{output:?}");
+    let verdict = prose(output.stdout.split_once("\nINCOMPLETE: ").expect("it is incomplete").1);
+    assert!(!verdict.contains("OK"), "{output:?}");
     let why = "of 20 buyers in fenced were not served (the buyer's process died)";
     assert!(verdict.contains(why), "{output:?}");
 }

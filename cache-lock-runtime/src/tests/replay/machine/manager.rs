@@ -20,7 +20,7 @@ use crate::{
         messages::{AcquireError, AcquireRequest, AcquireResponse, Extended, Fate, Push},
         view::Seen,
     },
-    replay::server::{StoreRequest, StoreResponse, TICK, Tokens},
+    tests::replay::server::{StoreRequest, StoreResponse, TICK, Tokens},
     types::{
         error::{BackendError, BackendErrorKind, LostReason},
         fence::FencingToken,

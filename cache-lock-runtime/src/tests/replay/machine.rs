@@ -30,7 +30,7 @@ use crate::protocol::{
     view::Seen,
 };
 use crate::{
-    replay::server::{ReplayServer, StoreRequest, TICK, TIMES, Tokens},
+    tests::replay::server::{ReplayServer, StoreRequest, TICK, TIMES, Tokens},
     types::owner::{OwnerToken, TokenSource},
 };
 

@@ -13,14 +13,14 @@ fn tokens_are_unique_across_managers() {
     assert_ne!(first.next(), second.next());
 
     let token = first.next();
-    let manager = first.issued.lock().identity(&first).manager.clone();
+    let manager = first.register.issued.lock().identity(&first).manager.clone();
     assert_eq!(token, token.clone());
     assert!(token.to_string().starts_with(&format!("cl2:{manager}:")));
     assert_eq!(token.to_string().split(':').count(), 3);
     assert_eq!(first.read(&token.to_string()), Some(token.clone()));
     assert_eq!(second.read(&token.to_string()), None);
 
-    first.silent.store(1, Ordering::Relaxed);
+    first.register.silent.store(1, Ordering::Relaxed);
     let silent = first.next();
     assert!(silent.to_string().starts_with(&format!("cl0:{manager}:")));
     assert_eq!(first.read(&silent.to_string()), Some(silent));
@@ -38,7 +38,7 @@ fn copies_of_an_idle_manager_make_different_tokens() {
     let copy = || {
         let copy = TokenSource::new();
         copy.serial.store(tokens.serial.load(Ordering::Relaxed), Ordering::Relaxed);
-        copy.issued.lock().identity.clone_from(&tokens.issued.lock().identity);
+        copy.register.issued.lock().identity.clone_from(&tokens.register.issued.lock().identity);
         Arc::new(copy)
     };
 
@@ -70,7 +70,7 @@ fn dropped_token_can_still_be_parsed() {
 
     drop(token);
     assert_eq!(tokens.read(&text).map(|token| token.to_string()), Some(text));
-    assert!(tokens.issued.lock().alive.is_empty());
+    assert!(tokens.register.issued.lock().alive.is_empty());
 }
 
 #[cfg(feature = "redis")]
