@@ -73,7 +73,8 @@ impl LockManager {
     /// [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders have one attempt (1 s by
     /// default) to drop their guards, and then the manager releases the remaining locks. The call
     /// waits for acquisitions and releases in flight, and for MongoDB transactions to end. It
-    /// returns within three attempts even if the server is unresponsive.
+    /// returns within three attempts even if the server is unresponsive, and a slow log gets one
+    /// more.
     ///
     /// A body that cannot be cancelled keeps its lock, with renewal, until it finishes, even after
     /// this call returns. That applies to a body with [`OnLost::Finish`](crate::OnLost::Finish), a
@@ -106,7 +107,9 @@ impl LockManager {
         driver.within(deadline, driver.idle()).await;
 
         self.core.minimum_holds.report_pending(driver);
-        driver.flush_log(deadline).await;
+
+        // The log has its own time, since an outage uses up the deadline and causes the summaries.
+        driver.flush_log(Instant::now() + *attempt_timeout).await;
     }
 
     /// Returns the number of sections that are still running at the deadline.
