@@ -46,6 +46,7 @@ fn wait_covers_an_outage_at_the_start() {
 
     let url = redis.url_through(front.proxy.port()) + "?namespace=shop";
     let command = exec(&url, &["job", "-w", "10m"], "exit 7");
+    command.wait_for_warning("waiting for the server");
     front.recover_after_retries();
 
     let output = command.finish();

@@ -107,7 +107,10 @@ async fn large_sets_at_once_are_all_acquired() {
     const SETS: usize = 100;
     const KEYS: usize = 1_000;
     let server = RedisServer::start();
-    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    // If a busy machine stalls a request or its caller for an attempt, the request is repeated.
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url()).await.expect("it runs");
+
     let acquire = |set| {
         let (locks, keys) = (locks.clone(), (set * KEYS..(set + 1) * KEYS).map(key));
         tokio::spawn(async move { locks.acquire_all(keys, &PATIENT).await })
@@ -116,7 +119,7 @@ async fn large_sets_at_once_are_all_acquired() {
     for task in (0..SETS).map(acquire).collect::<Vec<_>>() {
         sets.push(guarded(task).await.expect("no panic").expect("all locks are free"));
     }
-    assert!(scripts(&server) < (SETS * KEYS / 20) as u64, "{} scripts", scripts(&server));
+    assert!(scripts(&server) < (SETS * 3) as u64, "{} scripts", scripts(&server));
     for set in sets {
         guarded(set.release()).await.expect("the server replies");
     }

@@ -55,6 +55,15 @@ impl Running {
         found.unwrap_or_default()
     }
 
+    /// Waits until the command writes `text` to standard error.
+    ///
+    /// # Panics
+    ///
+    /// When the text does not appear.
+    pub fn wait_for_warning(&self, text: &str) {
+        wait_until(text, || self.read("err.log").contains(text));
+    }
+
     /// Waits until the command exits.
     ///
     /// # Panics
