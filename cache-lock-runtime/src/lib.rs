@@ -22,7 +22,6 @@ mod telemetry;
 pub mod testing;
 #[cfg(all(test, feature = "redis"))]
 mod tests;
-
 mod types;
 mod util;
 

@@ -1,5 +1,5 @@
 //! Callers exclude each other and are served with each option at its least value, at 1, and at its
-//! greatest value. `docs/internals/search.md` lists the values of all tests.
+//! greatest value. `tests/simulation/README.md` lists the values of all tests.
 
 use std::{cell::Cell, time::Duration};
 

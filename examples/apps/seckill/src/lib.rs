@@ -43,7 +43,6 @@ use example_support::{Signal, Unusable};
 
 use crate::inventory::InventoryError;
 use crate::report::PartialReport;
-
 use crate::shop::PurchaseError;
 
 /// An error that ends a run without a full report.
@@ -59,7 +58,6 @@ pub enum Error {
     /// Redis failed during the run.
     #[error(transparent)]
     Incomplete(#[from] PartialReport),
-
     /// The lock manager could not be set up.
     #[error(transparent)]
     Lock(#[from] LockError),

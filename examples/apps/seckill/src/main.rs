@@ -38,8 +38,16 @@ async fn run(options: Options) -> Result<bool, Error> {
         print(&wrapped(&header));
     }
 
+    let save_plot = |report: &Report| {
+        let Some(path) = &picture else { return Ok(()) };
+        fs::write(path, draw(&header, report)).map_err(|error| plot_error(path, error))
+    };
+
     let report = match run.start().await {
         Err(Error::Incomplete(partial)) => {
+            if !partial.finished.modes.is_empty() {
+                save_plot(&partial.finished)?;
+            }
             print(&if json { partial.json()? + "\n" } else { format!("\n{}", partial.text()) });
 
             // A broken guarantee matters more than the outage.
@@ -48,9 +56,7 @@ async fn run(options: Options) -> Result<bool, Error> {
         report => report?,
     };
 
-    if let Some(path) = picture {
-        fs::write(&path, draw(&header, &report)).map_err(|error| plot_error(&path, error))?;
-    }
+    save_plot(&report)?;
 
     if histograms {
         print(&report.histograms());

@@ -2,7 +2,6 @@
 
 mod json;
 mod partial;
-
 mod text;
 mod verdict;
 

@@ -15,7 +15,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
 use self::monitor::Monitor;
-
 use crate::Error;
 use crate::audit::Audit;
 use crate::buyers::{self, Crowd, Response};
@@ -37,7 +36,6 @@ pub struct Run {
     locks: LockManager,
     /// `None` if no mode needs Redis.
     monitor: Option<Monitor>,
-
     redis: Option<RedisStats>,
     redis_version: Option<String>,
     mongodb: Option<Mongo>,

@@ -4,7 +4,6 @@ use std::io;
 use std::time::Duration;
 
 use cache_lock::LockManager;
-
 use child_process::Child;
 use example_support::{ServerUrl, locks_on};
 use serde::{Deserialize, Serialize};

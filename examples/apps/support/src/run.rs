@@ -40,7 +40,6 @@ pub async fn until_signal<T, E: From<Signal>>(
     tokio::select! {
         result = work => result,
         signal = shutdown_signal() => Err(signal.into()),
-
         () = hangup() => Err(Signal::Terminate.into()),
     }
 }

@@ -109,7 +109,6 @@ async fn only_hidden_conflicts_are_logged(uri: String) {
     assert_eq!(warnings(), 2);
 
     // Visible conflicts are retried beyond the limit for aborted transactions.
-
     let lock = hold("conflicting-item").await;
     let attempts = AtomicU32::new(0);
     let refused = lock.transaction::<(), Boxed>(&db, async |session| {

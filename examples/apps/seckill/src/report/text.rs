@@ -177,7 +177,8 @@ impl ModeReport {
             ),
             (_, Mode::Naive) if self.is_sound() => {
                 format!(
-                    "{name}: nothing was oversold this time, so this run proves little; raise --think"
+                    "{name}: nothing was oversold this time, so this run proves little; raise --think, \
+                     or leave out --spread"
                 )
             }
             (_, Mode::Naive) => format!(

@@ -102,7 +102,7 @@ impl ModeReport {
         let name = self.mode.name();
         if !self.is_sound() && !self.damage_is_expected() {
             let Audit { oversold, lost, .. } = self.audit;
-            return Some(format!("{name} did not deduct {oversold} orders, and lost {lost}"));
+            return Some(format!("{name} did not deduct {oversold} orders, and lost {lost} units"));
         }
 
         match &self.stall {

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions};
+use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, UnfencedGuard};
 use example_support::{ServerUrl, Unusable, locks_on, unusable};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -49,12 +49,18 @@ impl Monitor {
                     if source.kind() == BackendErrorKind::Unavailable
                         && started.elapsed() < LONGEST_UNAVAILABLE => {}
                 Err(error) => return Err(self.describe(&error)),
-                Ok(guard) => {
-                    // If the release fails, the next check finds the cause.
-                    let _ = guard.release().await;
-                    return Ok(());
-                }
+                Ok(guard) => return self.check_release(guard).await,
             }
+        }
+    }
+
+    /// If the release fails in an outage, the next check finds out whether that lasts.
+    async fn check_release(&self, guard: UnfencedGuard) -> Result<(), Unusable> {
+        match guard.release().await {
+            Err(error @ LockError::Backend { .. }) if !error.is_retryable() => {
+                Err(self.describe(&error))
+            }
+            _ => Ok(()),
         }
     }
 

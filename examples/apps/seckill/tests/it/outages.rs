@@ -1,6 +1,8 @@
 //! A Redis server that grants no locks is named, and the run exits with code 2.
 
-use test_support::{RedisServer, free_port, wait_until};
+use std::fs;
+
+use test_support::{RedisServer, TempDir, free_port, wait_until};
 
 use crate::command::{json, prose, seckill, sound_row, start};
 use crate::failures::assert_one_sentence;
@@ -15,6 +17,7 @@ fn server_that_refuses_locks_is_named_before_the_sale() {
     for (command, cause) in [
         (&["ACL", "SETUSER", "default", "resetkeys", "~other:*"][..], "permission"),
         (&["ACL", "SETUSER", "default", "-time"], "TIME"),
+        (&["ACL", "SETUSER", "default", "-del", "-unlink"], "ACL"),
         (&["CONFIG", "SET", "maxmemory", "1"], "maxmemory"),
         (&["REPLICAOF", "127.0.0.1", &dead_port], "replica"),
     ] {
@@ -53,7 +56,12 @@ fn fail_during_sale(arguments: &[&str], fault: fn(&RedisServer)) -> test_support
 
 #[test]
 fn modes_without_a_lock_are_reported_when_redis_dies() {
-    let text = prose(&fail_during_sale(&[], RedisServer::kill).stdout);
+    let directory = TempDir::new("plot");
+    let plot = directory.join("sale.svg");
+    let arguments = ["--plot", plot.to_str().expect("it is UTF-8")];
+    let text = prose(&fail_during_sale(&arguments, RedisServer::kill).stdout);
+
+    assert!(fs::read_to_string(plot).expect("it is written").contains("atomic"));
 
     assert!(text.contains("atomic 1000 0 "), "{text}");
     assert!(

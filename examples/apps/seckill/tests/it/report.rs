@@ -40,7 +40,7 @@ fn the_verdict_counts_unserved_buyers_and_names_the_main_reason() {
 
     let damaged = report(&[("gone", 3)], Audit { oversold: 2, ..Audit::default() });
     let text = damaged.text();
-    let verdict = "FAILED: lock did not deduct 2 orders, and lost 0; 3 of 100 buyers in lock were \
+    let verdict = "FAILED: lock did not deduct 2 orders, and lost 0 units; 3 of 100 buyers in lock were \
                    not served (gone).";
     assert!(prose(&text).ends_with(verdict), "{text}");
     assert!(!damaged.is_ok());
