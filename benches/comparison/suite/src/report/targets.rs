@@ -176,8 +176,8 @@ impl Target {
 /// The figures of two cases, each the median of its rounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Comparison {
-    numerator: f64,
-    denominator: f64,
+    pub(super) numerator: f64,
+    pub(super) denominator: f64,
     /// The lowest and the highest ratio within a round.
     range: [f64; 2],
 }
