@@ -8,6 +8,7 @@ use std::{
 };
 
 use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, OnLost, SingleFlightError};
+use futures_util::future::join_all;
 use test_support::{Proxy, RedisServer, Verdict, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
@@ -28,6 +29,7 @@ simulated! {
         write_outlives_its_caller,
         write_outlasts_the_timeout_and_a_drain_waits_for_it,
         write_is_given_up_after_one_lease,
+        callers_behind_a_pending_write_learn_of_the_outage,
         full_server_delays_no_caller,
         drain_ends_the_retries_of_a_read;
 }
@@ -189,6 +191,26 @@ async fn write_is_given_up_after_one_lease() {
 
         assert_eq!(not_recorded(&log), 1);
         assert_eq!(server.cli(&["EXISTS", "room"]), "0");
+    }
+}
+
+async fn callers_behind_a_pending_write_learn_of_the_outage() {
+    for timeout in [ms(0), ms(2000)] {
+        let store = MemoryStore::new();
+        let locks = in_memory(&store);
+        let options = RECORDED.lock(PATIENT.timeout(timeout));
+
+        let pay = async || {
+            store.fail();
+            Ok::<_, LockError>(7)
+        };
+        locks.single_flight("room", &options, pay).await.expect("the value is returned");
+
+        let retries = (0..3).map(|_| locks.single_flight("room", &options, pay));
+        for outcome in join_all(retries).await {
+            let error = outcome.expect_err("the store is away").into_inner();
+            assert!(matches!(error, LockError::Backend { .. }), "{error}");
+        }
     }
 }
 
