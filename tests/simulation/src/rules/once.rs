@@ -3,7 +3,7 @@
 use super::Run;
 use super::findings::{Findings, Rule};
 use crate::history::{Outcome, Section};
-use crate::plan::{Fault, Kind};
+use crate::plan::{Fault, FaultKind, Kind};
 use crate::time::Span;
 
 impl Run<'_> {
@@ -53,7 +53,14 @@ impl Run<'_> {
             fault.processes.contains(&section.process) && self.aftermath(fault).overlaps(writing)
         });
 
+        // A full server gets no retry, since that would delay each miss of a cache.
+        let is_full = self
+            .faults
+            .iter()
+            .any(|fault| fault.kind == FaultKind::Full && fault.span.overlaps(writing));
+
         call.outcome == Outcome::Dropped
+            || is_full
             || self.is_shut_down(section.process, writing.to)
             || outages.any(outlasts_retries)
     }
