@@ -21,7 +21,7 @@ work=$target/fault-breaks
 sources=$work/source
 breaks=("$@")
 if [ $# = 0 ] && [ $package = simulation ]; then
-    mapfile -t breaks < <(sed -n '/^## Deliberate breaks/,$ s/^| .\([a-z-]*\). | [0-9].*/\1/p' tests/simulation/README.md)
+    mapfile -t breaks < <(sed -n '/^## Deliberate breaks/,$ s/^| [^a-z]\([a-z-]*\). | .*/\1/p' tests/simulation/README.md)
 elif [ $# = 0 ]; then
     mapfile -t breaks < <(grep --files-without-match '^For: the search' tests/fault-lab/breaks/*.patch)
     breaks=("${breaks[@]##*/}")
