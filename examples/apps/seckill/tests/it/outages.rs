@@ -17,7 +17,7 @@ fn server_that_refuses_locks_is_named_before_the_sale() {
     for (command, cause) in [
         (&["ACL", "SETUSER", "default", "resetkeys", "~other:*"][..], "permission"),
         (&["ACL", "SETUSER", "default", "-time"], "TIME"),
-        (&["ACL", "SETUSER", "default", "-del", "-unlink"], "ACL"),
+        (&["ACL", "SETUSER", "default", "-del", "-unlink"], "does not allow"),
         (&["CONFIG", "SET", "maxmemory", "1"], "maxmemory"),
         (&["REPLICAOF", "127.0.0.1", &dead_port], "replica"),
     ] {
