@@ -1,10 +1,11 @@
 //! Checks that Redis grants locks, since the buyers would wait two minutes for a server that is gone
 //! or full. A ping would not do: a replica and a full server respond to it.
 
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, UnfencedGuard};
+use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions};
 use example_support::{ServerUrl, Unusable, locks_on, unusable};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -13,6 +14,8 @@ const PROBE: LockOptions =
     LockOptions::new().timeout(Duration::from_secs(4)).expire(Duration::from_secs(5));
 /// A quorum that has just started is unavailable for about ten seconds.
 const LONGEST_UNAVAILABLE: Duration = Duration::from_secs(12);
+/// This outlasts a failover with the defaults of Sentinel (30 s) and of a cluster (15 s).
+const LONGEST_OUTAGE: Duration = Duration::from_secs(45);
 
 #[derive(Debug)]
 pub(super) struct Monitor {
@@ -29,37 +32,61 @@ impl Monitor {
         Ok(Self { url: url.clone(), run: run.to_owned(), locks, probes: AtomicU64::new(0) })
     }
 
-    /// Waits until a check fails.
+    /// Waits until an outage has lasted too long.
     pub(super) async fn outage(&self) -> Unusable {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if let Err(outage) = self.check().await {
+            if let Err(outage) = self.wait_until_usable().await {
                 return outage;
             }
         }
     }
 
-    /// Acquires and releases a lock.
+    /// Names an outage at once, but fails only if it lasts.
+    pub(super) async fn wait_until_usable(&self) -> Result<(), Unusable> {
+        let started = Instant::now();
+
+        // Each retry has the same key, so that a healthy shard cannot hide a dead one.
+        let key = self.next_key();
+        let Err(error) = self.probe(&key).await else { return Ok(()) };
+
+        let outage = self.describe(&error);
+        let _ = writeln!(io::stderr(), "seckill: {outage}");
+        let _ = writeln!(io::stderr(), "seckill: waiting up to {LONGEST_OUTAGE:?} for Redis");
+
+        while started.elapsed() < LONGEST_OUTAGE {
+            tokio::time::sleep(INTERVAL).await;
+
+            if self.probe(&key).await.is_ok() {
+                let _ = writeln!(io::stderr(), "seckill: Redis grants locks again");
+                return Ok(());
+            }
+        }
+
+        Err(outage)
+    }
+
+    /// Fails within seconds if Redis grants no locks.
     pub(super) async fn check(&self) -> Result<(), Unusable> {
         let started = Instant::now();
 
         loop {
-            match self.locks.acquire_unfenced(self.next_key(), &PROBE).await {
+            match self.probe(&self.next_key()).await {
                 Err(LockError::Backend { source, .. })
                     if source.kind() == BackendErrorKind::Unavailable
                         && started.elapsed() < LONGEST_UNAVAILABLE => {}
-                Err(error) => return Err(self.describe(&error)),
-                Ok(guard) => return self.check_release(guard).await,
+                result => return result.map_err(|error| self.describe(&error)),
             }
         }
     }
 
-    /// If the release fails in an outage, the next check finds out whether that lasts.
-    async fn check_release(&self, guard: UnfencedGuard) -> Result<(), Unusable> {
+    /// Acquires and releases a lock.
+    async fn probe(&self, key: &LockKey) -> Result<(), LockError> {
+        let guard = self.locks.acquire_unfenced(key.clone(), &PROBE).await?;
+
+        // If the release fails in an outage, the next probe finds out whether that lasts.
         match guard.release().await {
-            Err(error @ LockError::Backend { .. }) if !error.is_retryable() => {
-                Err(self.describe(&error))
-            }
+            Err(error @ LockError::Backend { .. }) if !error.is_retryable() => Err(error),
             _ => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use std::fs;
 
 use test_support::{RedisServer, TempDir, free_port, wait_until};
 
-use crate::command::{json, prose, seckill, sound_row, start};
+use crate::command::{json, number, prose, seckill, sound_row, start};
 use crate::failures::assert_one_sentence;
 
 /// The mode `lock` would take more than eight minutes.
@@ -39,6 +39,22 @@ fn quorum_that_has_just_started_is_awaited() {
 
     let output = seckill(&["--redis", &url, "--mode", "lock", "--buyers", "4", "--json"]);
     assert_eq!(sound_row(&output)["sold"], 4);
+}
+
+#[test]
+fn sale_goes_on_after_an_outage_that_was_named() {
+    let redis = RedisServer::start();
+    let arguments = ["--mode", "fenced", "--buyers", "40", "--spread", "15s", "--json"];
+    let sale = start(&[&["--redis", &redis.url()], &arguments[..]].concat());
+
+    wait_until("the sale has begun", || !redis.cli(&["KEYS", "*-fenced-item-*"]).is_empty());
+    redis.stop();
+    sale.wait_for_warning("seckill: Redis at");
+    redis.cont();
+
+    // Only a buyer that held its lock at the freeze may have failed.
+    let row = sound_row(&sale.finish());
+    assert!(number(&row, "sold") >= 38, "{row}");
 }
 
 fn fail_during_sale(arguments: &[&str], fault: fn(&RedisServer)) -> test_support::Output {
