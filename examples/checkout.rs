@@ -9,7 +9,7 @@
 use std::env;
 
 use cache_lock::{LockManager, cache_lock};
-use mongodb::{Client, Collection, bson::doc};
+use mongodb::{Client, Collection, bson::doc, options::ReadPreference};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 
@@ -88,7 +88,9 @@ async fn main() -> Result<(), Error> {
         bought??;
     }
 
-    let item = shop.items.find_one(phone).await?.ok_or("no item")?;
+    // A secondary may not have the last sales yet.
+    let primary = ReadPreference::Primary.into();
+    let item = shop.items.find_one(phone).selection_criteria(primary).await?.ok_or("no item")?;
     println!("sold {}, left {}", item.orders.len(), item.stock);
 
     // Waits for releases that are still in flight.

@@ -12,6 +12,7 @@ use cache_lock::{LockManager, cache_lock};
 use mongodb::{
     Client, Collection,
     bson::{Document, doc},
+    options::{ClientOptions, ReadPreference},
 };
 use tokio::task::JoinSet;
 
@@ -46,7 +47,11 @@ async fn main() -> Result<(), Error> {
     let locks = LockManager::connect(&redis).await?;
     locks.install()?;
 
-    let db = Client::with_uri_str(mongo).await?.database("flash_sale");
+    // A secondary may not have the last holder's writes yet, so reading it would oversell.
+    let mut options = ClientOptions::parse(mongo).await?;
+    options.selection_criteria = Some(ReadPreference::Primary.into());
+
+    let db = Client::with_options(options)?.database("flash_sale");
     let shop = Shop { items: db.collection("items"), orders: db.collection("orders") };
 
     // Only the first copy creates the stock. To sell it again, drop the database `flash_sale`.

@@ -98,3 +98,20 @@ async fn stock_of_each_example_may_be_an_int64_or_a_double() {
         }
     }
 }
+
+/// The set has no secondary, so any read that follows the URI fails.
+#[test]
+fn each_example_reads_from_the_primary() {
+    let Some((redis, mongo)) = servers() else { return };
+    let url = format!("REDIS_URL={}", redis.url());
+    let uri = format!("MONGODB_URI={}/?readPreference=secondary", mongo.uri());
+
+    for (program, sold) in [
+        (PROGRAM, "sold 300,"),
+        (env!("CARGO_BIN_EXE_checkout-sale"), "sold 30,"),
+        (env!("CARGO_BIN_EXE_flash-sale-locked"), "sold 30,"),
+    ] {
+        let output = Running::start("env", &[&url, &uri, program]).finish();
+        assert!(output.stdout.starts_with(sold), "{program}: {output:?}");
+    }
+}

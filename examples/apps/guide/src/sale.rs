@@ -3,6 +3,7 @@
 use cache_lock::cache_lock;
 use mongodb::Database;
 use mongodb::bson::{Document, doc};
+use mongodb::options::{CollectionOptions, ReadPreference};
 
 use crate::Error;
 
@@ -16,8 +17,11 @@ use crate::Error;
     max_hold = "15s"
 )]
 pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
-    let items = db.collection::<Document>("items");
-    let orders = db.collection::<Document>("orders");
+    // A secondary may not have the last holder's writes yet.
+    let primary = Some(ReadPreference::Primary.into());
+    let options = CollectionOptions::builder().selection_criteria(primary).build();
+    let items = db.collection_with_options::<Document>("items", options.clone());
+    let orders = db.collection_with_options::<Document>("orders", options);
 
     if orders.find_one(doc! { "_id": &order }).await?.is_some() {
         return Ok(true);

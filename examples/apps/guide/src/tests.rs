@@ -30,6 +30,10 @@ where
     let orders = db.collection::<Document>("orders");
     items.insert_one(doc! { "_id": 1, "stock": STOCK }).await.expect("MongoDB runs");
 
+    // The set has no secondary, so a sale fails unless it insists on the primary.
+    let client = Client::with_uri_str(format!("{}/?readPreference=secondary", mongo.uri())).await;
+    let db = client.expect("the URI is valid").database("sale");
+
     let mut placed = 0;
     for id in 0..STOCK + 2 {
         let before = locks.stats().acquired;
