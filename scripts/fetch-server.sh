@@ -2,12 +2,12 @@
 # Fetches a server from conda-forge into target/servers, unless it is already there, and prints its
 # path:
 #   scripts/fetch-server.sh redis-server=8.8
-# No Linux distribution offers these versions side by side. The server's program must have the same
-# name as its package.
+# No Linux distribution offers these versions side by side. A second argument names the server's
+# program, if that differs from its package.
 set -euo pipefail
-package=${1:?usage: fetch-server.sh PACKAGE=VERSION}
+package=${1:?usage: fetch-server.sh PACKAGE=VERSION [PROGRAM]}
 prefix=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/servers/${package/=/-}
-server=$prefix/bin/${package%=*}
+server=$prefix/bin/${2:-${package%=*}}
 
 if ! [ -x "$server" ]; then
     if ! command -v micromamba >/dev/null; then

@@ -15,8 +15,8 @@ cp -R examples/apps/guide/src/. "$project/src"
 cp tests/compat/fresh/own_client.rs "$project/src/bin"
 cp tests/compat/fresh/tls.rs "$project/tests"
 # The fenced tests stay in place, since they include pages of the manual. Two of their modules need
-# the drivers of other databases.
-sed -E -e '/^mod (objects|sql);/d' -e "s|^mod (.*);|#[path = \"$root/tests/databases/tests/fenced/\1.rs\"] &|" \
+# the drivers of other databases, and those of the sales need a build script.
+sed -E -e '/^mod (objects|sql|sale_.*);/d' -e "s|^mod (.*);|#[path = \"$root/tests/databases/tests/fenced/\1.rs\"] &|" \
     tests/databases/tests/fenced/main.rs >"$project/tests/fenced.rs"
 
 # Without `rust-version`, Cargo picks the latest versions that the toolchain can build.
@@ -50,6 +50,12 @@ cargo test --quiet --test fenced
 
 echo "a Redis client beside the feature tls"
 cargo test --quiet --test tls --features tls
+
+oldest=$(sed -n 's/^mongodb = { version = "\([0-9]*\.[0-9]*\)".*/\1.0/p' "$root/Cargo.toml")
+echo "fenced writes on the oldest driver, $oldest"
+cargo add --quiet "mongodb@=$oldest"
+cargo update --quiet mongodb-internal-macros --precise "$oldest"
+cargo test --quiet --test fenced
 
 # The attribute recognises the code that async-trait generates. The workspace runs these cases in
 # edition 2024.

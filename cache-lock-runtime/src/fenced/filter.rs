@@ -1,7 +1,4 @@
-//! Finds the `_id` in a user's filter.
-//!
-//! A write that matches nothing may be stale, since a newer holder may have changed any field of
-//! its document except `_id`. Only an equality on `_id` still finds that document.
+//! Finds the equalities in a user's filter.
 
 use std::sync::Once;
 
@@ -12,22 +9,19 @@ use mongodb::{
 
 use crate::util::{log, warning};
 
-/// Returns a filter with only the `_id` that `filter` requires, if it requires one.
-pub(super) fn only_id(filter: &Document) -> Option<Document> {
-    if let Some(id) = filter.get("_id").and_then(required_value) {
-        return Some(by_id(id));
+/// Returns the value that a filter requires of a field, at its top or inside `$and`.
+pub(super) fn required<'f>(filter: &'f Document, field: &str) -> Option<&'f Bson> {
+    if let Some(value) = filter.get(field).and_then(required_value) {
+        return Some(value);
     }
 
     let parts = filter.get_array("$and").ok()?;
-    parts.iter().filter_map(Bson::as_document).find_map(only_id)
+    parts.iter().filter_map(Bson::as_document).find_map(|part| required(part, field))
 }
 
-pub(super) fn by_id(id: &Bson) -> Document {
-    if is_literal(id) {
-        doc! { "_id": id }
-    } else {
-        doc! { "_id": { "$eq": id } }
-    }
+/// The condition that only this value meets.
+pub(super) fn equal_to(value: &Bson) -> Bson {
+    if is_literal(value) { value.clone() } else { doc! { "$eq": value }.into() }
 }
 
 /// The only value that meets a field's condition.

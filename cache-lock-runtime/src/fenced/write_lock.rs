@@ -13,7 +13,7 @@ use std::{io, time::Duration};
 
 use mongodb::{
     ClientSession, Collection,
-    bson::{Document, doc},
+    bson::Document,
     error::{ErrorKind, Result},
     options::{ReadConcern, ReadPreference, ReturnDocument},
 };
@@ -50,21 +50,21 @@ pub(super) async fn is_open(session: &mut ClientSession) -> Result<bool> {
     }
 }
 
-/// Whether a newer holder has committed the document of a filter, even after the snapshot of a
-/// transaction.
-pub(super) async fn is_stale_now(
+/// Returns the document of a filter if a newer holder has committed it, even after the snapshot of
+/// a transaction.
+pub(super) async fn find_newer(
     fence: Fence<'_>,
     documents: &Collection<Document>,
     filter: &Document,
     topology: Topology,
-) -> Result<bool> {
+) -> Result<Option<Document>> {
     // A read, since a write outside the transaction could wait for the transaction.
-    let find = documents.find_one(fence.if_stale(filter)).projection(doc! { "_id": 1 });
+    let find = documents.find_one(fence.if_stale(filter)).projection(fence.projection());
     let find = find.selection_criteria(ReadPreference::Primary.into());
     let find = find.read_concern(ReadConcern::local());
 
     if topology != Topology::LoadBalanced {
-        return Ok(find.await?.is_some());
+        return find.await;
     }
 
     // Every connection may be pinned to a transaction that is waiting here.
@@ -74,7 +74,7 @@ pub(super) async fn is_stale_now(
                        above the number of concurrent transactions";
         return Err(io::Error::new(io::ErrorKind::TimedOut, problem).into());
     };
-    Ok(found?.is_some())
+    found
 }
 
 impl<T: Send + Sync> Transaction<'_, T> {
@@ -94,10 +94,12 @@ impl<T: Send + Sync> Transaction<'_, T> {
             return Ok(raised);
         }
 
+        // The update may change the shard key, and the next request needs the new one.
         let documents = self.collection.clone_with_type::<Document>();
         let overshot = documents
             .find_one_and_update(self.fence.if_own(filter), self.fence.overshoot(update.clone()))
-            .projection(doc! { "_id": 1 });
+            .projection(self.fence.shard_key.projection())
+            .return_document(ReturnDocument::After);
         let Some(overshot) = overshot.session(&mut *self.session).await? else { return Ok(None) };
 
         self.update(self.fence.if_overshot(&overshot), self.fence.set()).await
@@ -109,7 +111,7 @@ impl<T: Send + Sync> Transaction<'_, T> {
         let documents = self.collection.clone_with_type::<Document>();
         let changed = documents
             .find_one_and_update(self.fence.if_lockable(filter), self.fence.change())
-            .projection(doc! { self.fence.field: 1 })
+            .projection(self.fence.projection())
             .return_document(ReturnDocument::After);
         let Some(changed) = changed.session(&mut *self.session).await? else { return Ok(false) };
 

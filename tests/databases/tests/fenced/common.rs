@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cache_lock::{FenceError, LockGuard, LockManager, LockOptions};
+use tokio::time::{Instant, sleep};
 
 /// Ends a test that hangs. It is less than the 90 s after which a cleanup gives up.
 pub(crate) const HANG: Duration = Duration::from_secs(80);
@@ -15,6 +16,16 @@ macro_rules! run_cases {
     };
 }
 pub(crate) use run_cases;
+
+/// Polls a condition that needs a request.
+pub(crate) async fn until<F: Future<Output = bool>>(what: &str, condition: impl Fn() -> F) {
+    let started = Instant::now();
+
+    while !condition().await {
+        assert!(started.elapsed() < HANG, "waited in vain until {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
 
 /// Returns an older and a newer holder of one lock, as after the server has lost its data. They use
 /// separate stores, so both hold the lock.

@@ -9,7 +9,10 @@ use mongodb::{
 };
 use test_support::{MongoServer, free_port, leave_out};
 
-use crate::balancer;
+use crate::{
+    balancer,
+    rollback::{Unreplicated, elect, wait_for_all_members},
+};
 
 pub(crate) struct Deployment {
     pub(crate) uri: String,
@@ -25,23 +28,25 @@ fn mongod(options: &[&str]) -> Option<MongoServer> {
         leave_out("transactions need mongod");
         return None;
     }
-    Some(MongoServer::with(
-        &[options, &["--setParameter", "transactionLifetimeLimitSeconds=3600"]].concat(),
-    ))
+
+    let long_transactions = ["--setParameter", "transactionLifetimeLimitSeconds=3600"];
+    let fail_points = ["--setParameter", "enableTestCommands=1"];
+    Some(MongoServer::with(&[options, &long_transactions, &fail_points].concat()))
 }
 
 fn host(server: &MongoServer) -> String {
     format!("127.0.0.1:{}", server.port())
 }
 
-async fn admin(server: &MongoServer, command: Document) -> Document {
-    let client = Client::with_uri_str(format!("{}/?directConnection=true", server.uri())).await;
-    client
-        .expect("the URI is valid")
-        .database("admin")
-        .run_command(command)
-        .await
-        .expect("the command succeeds")
+/// Connects to this server alone, even if it is a secondary.
+pub(crate) async fn direct(server: &MongoServer) -> Client {
+    let uri = format!("{}/?directConnection=true", server.uri());
+    Client::with_uri_str(uri).await.expect("the URI is valid")
+}
+
+pub(crate) async fn admin(server: &MongoServer, command: Document) -> Document {
+    let admin = direct(server).await.database("admin");
+    admin.run_command(command).await.expect("the command succeeds")
 }
 
 impl Deployment {
@@ -55,14 +60,24 @@ impl Deployment {
         })
     }
 
+    /// Only a test's own command starts an election, so a busy machine cannot. The winner does not
+    /// fetch the writes that it lacks, which are [rolled back](crate::rollback).
     pub(crate) async fn three_members() -> Option<Self> {
         let members = (0..3).map(|_| mongod(&["--replSet", "test"])).collect::<Option<Vec<_>>>()?;
         let hosts: Vec<_> = members.iter().map(host).collect();
         let listed: Vec<_> =
             (0..).zip(&hosts).map(|(id, host)| doc! { "_id": id, "host": host }).collect();
-        let settings = doc! { "electionTimeoutMillis": 4000, "heartbeatIntervalMillis": 500 };
+        let settings = doc! {
+            "electionTimeoutMillis": 3_600_000,
+            "heartbeatIntervalMillis": 500,
+            "catchUpTimeoutMillis": 0,
+            "catchUpTakeoverDelayMillis": -1,
+        };
         let config = doc! { "_id": "test", "members": listed, "settings": settings };
         admin(&members[0], doc! { "replSetInitiate": config }).await;
+
+        let first = direct(&members[0]).await;
+        wait_for_all_members(&elect(&[first]).await).await;
         Some(Self {
             uri: format!("mongodb://{}", hosts.join(",")),
             balanced_uri: None,
@@ -103,6 +118,16 @@ impl Deployment {
             members,
             _others: vec![router, config],
         })
+    }
+
+    /// From now on, only the primary of [`three_members`](Self::three_members) gets the writes.
+    pub(crate) async fn stop_replication(&self) -> Unreplicated {
+        let mut members = Vec::new();
+        for member in &self.members {
+            members.push(direct(member).await);
+        }
+
+        Unreplicated::begin(members).await
     }
 
     pub(crate) async fn open_transactions(&self) -> i64 {

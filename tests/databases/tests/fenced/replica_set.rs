@@ -13,9 +13,33 @@ use mongodb::{
 };
 use test_support::{MongoServer, leave_out};
 
+/// The commands that a client has sent.
+#[derive(Clone, Default)]
+pub(crate) struct Commands(Arc<Mutex<Vec<Document>>>);
+
+impl Commands {
+    pub(crate) async fn record(uri: &str) -> (Client, Self) {
+        let commands = Self::default();
+        let sent = commands.clone();
+
+        let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
+        options.command_event_handler = Some(EventHandler::callback(move |event| {
+            if let CommandEvent::Started(event) = event {
+                sent.0.lock().expect("no panic").push(event.command);
+            }
+        }));
+
+        (Client::with_options(options).expect("the options are valid"), commands)
+    }
+
+    pub(crate) fn take(&self) -> Vec<Document> {
+        mem::take(&mut self.0.lock().expect("no panic"))
+    }
+}
+
 pub(crate) struct ReplicaSet {
     pub(crate) client: Client,
-    commands: Arc<Mutex<Vec<Document>>>,
+    commands: Commands,
     _server: MongoServer,
 }
 
@@ -27,15 +51,7 @@ impl ReplicaSet {
             return None;
         };
         let uri = format!("{}/?wtimeoutMS=77000", server.uri());
-        let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
-        let commands = Arc::new(Mutex::new(Vec::new()));
-        let sent = Arc::clone(&commands);
-        options.command_event_handler = Some(EventHandler::callback(move |event| {
-            if let CommandEvent::Started(event) = event {
-                sent.lock().expect("no panic").push(event.command);
-            }
-        }));
-        let client = Client::with_options(options).expect("the options are valid");
+        let (client, commands) = Commands::record(&uri).await;
         Some(Self { client, commands, _server: server })
     }
 
@@ -45,6 +61,6 @@ impl ReplicaSet {
 
     /// Returns the commands that were sent since the last call.
     pub(crate) fn sent(&self) -> Vec<Document> {
-        mem::take(&mut self.commands.lock().expect("no panic"))
+        self.commands.take()
     }
 }

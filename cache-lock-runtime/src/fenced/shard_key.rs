@@ -1,0 +1,66 @@
+//! The filters by which our own requests find a document and its shard.
+//!
+//! A write that matches nothing may be stale, since a newer holder may have changed any field of
+//! its document. Only the `_id` and the shard key still find that document.
+
+use mongodb::{
+    bson::{Bson, Document, doc},
+    error::{Error, ErrorKind},
+};
+
+use super::{filter, path};
+
+const SHARD_KEY_NOT_FOUND: i32 = 61;
+
+/// The fields that the user has named, if any.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ShardKey<'a>(pub(super) &'a [&'a str]);
+
+impl ShardKey<'_> {
+    /// Keeps only a filter's equalities on `_id` and the shard key, if it requires an `_id`.
+    pub(super) fn identity_in(self, filter: &Document) -> Option<Document> {
+        let mut identity = doc! { "_id": filter::equal_to(filter::required(filter, "_id")?) };
+
+        for &field in self.0 {
+            if let Some(value) = filter::required(filter, field) {
+                identity.insert(field, filter::equal_to(value));
+            }
+        }
+
+        Some(identity)
+    }
+
+    /// Matches a document that has at least the fields of the [`projection`](Self::projection).
+    pub(super) fn identity_of(self, document: &Document) -> Document {
+        let mut identity = Document::new();
+
+        for &field in ["_id"].iter().chain(self.0) {
+            // No real shard key leads through an array, and a null might not match there.
+            if !path::crosses_array(document, field) {
+                let value = path::value_at(document, field).unwrap_or(&Bson::Null);
+                identity.insert(field, filter::equal_to(value));
+            }
+        }
+
+        identity
+    }
+
+    pub(super) fn projection(self) -> Document {
+        let fields = ["_id"].iter().chain(self.0);
+        fields.map(|field| (path::root(field).to_owned(), Bson::Int32(1))).collect()
+    }
+}
+
+/// Adds the remedy if the server misses the shard key. The error keeps its code and its labels.
+pub(super) fn explain(mut error: Error) -> Error {
+    if let ErrorKind::Command(refusal) = &mut *error.kind
+        && refusal.code == SHARD_KEY_NOT_FOUND
+    {
+        refusal.message.push_str(
+            "; cache-lock: give the filter an equality on each field of the shard key, and name \
+             those fields with `lock.fenced(..).shard_key(&[..])`",
+        );
+    }
+
+    error
+}
