@@ -5,7 +5,7 @@
 
 use mongodb::{
     bson::{Bson, Document, doc},
-    error::{Error, ErrorKind},
+    error::{Error, ErrorKind, WriteFailure},
 };
 
 use super::{filter, path};
@@ -53,10 +53,14 @@ impl ShardKey<'_> {
 
 /// Adds the remedy if the server misses the shard key. The error keeps its code and its labels.
 pub(super) fn explain(mut error: Error) -> Error {
-    if let ErrorKind::Command(refusal) = &mut *error.kind
-        && refusal.code == SHARD_KEY_NOT_FOUND
-    {
-        refusal.message.push_str(
+    let (code, message) = match &mut *error.kind {
+        ErrorKind::Command(refusal) => (refusal.code, &mut refusal.message),
+        ErrorKind::Write(WriteFailure::WriteError(refusal)) => (refusal.code, &mut refusal.message),
+        _ => return error,
+    };
+
+    if code == SHARD_KEY_NOT_FOUND {
+        message.push_str(
             "; cache-lock: give the filter an equality on each field of the shard key, and name \
              those fields with `lock.fenced(..).shard_key(&[..])`",
         );

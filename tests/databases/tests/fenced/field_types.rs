@@ -38,6 +38,7 @@ async fn field_of_a_wrong_type_is_named_and_left_alone() -> Result<(), FenceErro
             (bson!([null]), "Array"),
             (bson!([]), "Array"),
             (bson!({ "height": 2 }), "EmbeddedDocument"),
+            (Bson::MinKey, "MinKey"),
             (DateTime::now().into(), "DateTime"),
         ] {
             let item = item_with(path, &value);
@@ -64,6 +65,19 @@ async fn field_of_a_wrong_type_is_named_and_left_alone() -> Result<(), FenceErro
             let late = Method::Update.send(older.fenced(&items).field(path), &which).await;
             assert!(late.is_err_and(|error| error.to_string().contains("a newer holder")));
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn fence_of_nan_is_named_each_time() -> Result<(), FenceError> {
+    let Some(server) = ReplicaSet::start().await else { return Ok(()) };
+    let items = server.client.database("shop").collection::<Document>("items");
+    items.insert_one(doc! { "_id": 7, "fence": f64::NAN }).await?;
+
+    for lock in holders().await {
+        let found = lock.fenced(&items).find_for_update(doc! { "_id": 7 }).await;
+        assert!(found.is_err_and(|error| error.to_string().contains("`fence` is NaN")));
     }
     Ok(())
 }

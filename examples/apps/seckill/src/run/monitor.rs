@@ -48,7 +48,7 @@ impl Monitor {
 
         // Each retry has the same key, so that a healthy shard cannot hide a dead one.
         let key = self.next_key();
-        let Err(error) = self.probe(&key).await else { return Ok(()) };
+        let Err(mut error) = self.probe(&key).await else { return Ok(()) };
 
         let outage = self.describe(&error);
         let _ = writeln!(io::stderr(), "seckill: {outage}");
@@ -57,13 +57,14 @@ impl Monitor {
         while started.elapsed() < LONGEST_OUTAGE {
             tokio::time::sleep(INTERVAL).await;
 
-            if self.probe(&key).await.is_ok() {
+            let Err(latest) = self.probe(&key).await else {
                 let _ = writeln!(io::stderr(), "seckill: Redis grants locks again");
                 return Ok(());
-            }
+            };
+            error = latest;
         }
 
-        Err(outage)
+        Err(self.describe(&error))
     }
 
     /// Fails within seconds if Redis grants no locks.
