@@ -41,7 +41,7 @@ impl Shop {
 }
 
 /// Sells each buyer one unit, at a price that depends on the stock. It is safe to retry.
-#[cache_lock(prefix = "stock", key = "{id}", timeout = "60s", expire = "10s", bind = lock)]
+#[cache_lock(prefix = "stock", key = "{id}", timeout = "20s", expire = "10s", bind = lock)]
 async fn buy(shop: &Shop, id: &str, buyer: u32) -> Result<bool, Error> {
     let items = lock.fenced(&shop.items);
     let item = items.find_for_update(doc! { "_id": id }).await?.ok_or("no item")?;

@@ -25,7 +25,7 @@ struct Shop {
 }
 
 /// Sells one unit, but no more than two to the same buyer.
-#[cache_lock(prefix = "stock", key = "{item}", timeout = "60s", expire = "10s", on_drop = "finish")]
+#[cache_lock(prefix = "stock", key = "{item}", timeout = "20s", expire = "10s", on_drop = "finish")]
 async fn buy(shop: Shop, item: String, buyer: u32) -> Result<bool, Error> {
     let order = doc! { "item": &item, "buyer": buyer };
     let in_stock = shop.items.find_one(doc! { "_id": &item, "stock": { "$gt": 0 } }).await?;

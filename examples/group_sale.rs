@@ -22,7 +22,7 @@ enum Sale {
 
 /// Runs once for the buyers of all waiting calls, and returns one result for each buyer.
 #[cache_lock(
-    prefix = "stock", key = "{item}", timeout = "60s",
+    prefix = "stock", key = "{item}", timeout = "20s",
     bind = lock, combine = buyers, on_drop = "finish"
 )]
 async fn sell(

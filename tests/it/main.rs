@@ -12,6 +12,7 @@ mod exclusive;
 mod faults;
 mod manager;
 mod on_drop;
+mod overload;
 mod parity;
 mod progress;
 mod recipes;

@@ -3,6 +3,7 @@
 mod busy_rivals;
 mod fair_order;
 mod late_callers;
+mod late_tries;
 mod quorum;
 mod recovery;
 mod silent_waiters;

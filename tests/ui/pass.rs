@@ -19,6 +19,7 @@ cases! {
     managers: "pass/arguments/managers.rs",
     on_drop: "pass/arguments/on_drop.rs",
     options: "pass/arguments/options.rs",
+    max_waiters: "pass/arguments/max_waiters.rs",
     or_else_closures: "pass/arguments/or_else_closures.rs",
     skip_if_locked: "pass/arguments/skip_if_locked.rs",
     constants_of_the_user: "pass/body/constants_of_the_user.rs",

@@ -45,6 +45,16 @@ fn with(name: &str, value: &str) -> Stage {
     sound().config(name, value).start().into()
 }
 
+/// About 20,000 of these fences take a quarter of the server's memory.
+fn with_fences(count: u32) -> RedisServer {
+    let server = sound().config("maxmemory", "10mb").start();
+    let fill = "for i = 1, ARGV[1] do \
+                redis.call('SET', 'order:{order:' .. i .. '}:fence', '1796069148789921', 'EX', 86400) end";
+
+    server.cli(&["EVAL", fill, "0", &count.to_string()]);
+    server
+}
+
 /// A sound server, accessed by a user who lacks some of the rules.
 fn without(rules: &str) -> Stage {
     let rules = rules.split(' ').fold(RULES.to_owned(), |rules, rule| rules.replace(rule, ""));
@@ -226,6 +236,7 @@ const CASES: [Case; 42] = [
             server.cli(&["CONFIG", "SET", "maxmemory", &(used / 100 * 105).to_string()]);
         })
     }),
+    (&["fences"], || with_fences(22_000).into()),
     (&["persistence"], || with("appendonly", "no")),
     (&["fsync"], || with("appendfsync", "no")),
     (&["min-replicas"], || {

@@ -110,6 +110,7 @@ fn each_argument_fills_its_own_field_and_is_documented() {
             ("combine_at_most", args.combine_at_most.is_some()),
             ("fleet", args.fleet.is_some()),
             ("timeout", args.timeout.is_some()),
+            ("max_waiters", args.max_waiters.is_some()),
             ("expire", args.expire.is_some()),
             ("renew", args.renew.is_some()),
             ("max_hold", args.max_hold.is_some()),

@@ -110,13 +110,15 @@ fn serialized_options_read_back_equal() {
     let text = toml::to_string(&few).expect("it has a text form");
     assert_eq!(text, "timeout = \"1m 30s\"\non_lost = \"finish\"\n");
 
-    for options in [LockOptions::new(), few, all.on_lost(OnLost::Cancel)] {
+    let all = all.on_lost(OnLost::Cancel);
+    for options in [LockOptions::new(), few, all, all.max_waiters(300), few.max_waiters(usize::MAX)]
+    {
         let text = toml::to_string(&options).expect("it has a text form");
         assert_eq!(toml::from_str(&text), Ok(options));
 
         let mut buffer = [0; 256];
-        let bytes = postcard::to_slice(&options, &mut buffer).expect("it fits");
-        assert_eq!(postcard::from_bytes(bytes), Ok(options));
+        let bytes = postcard::to_slice(&(options, 1_u8), &mut buffer).expect("it fits");
+        assert_eq!(postcard::from_bytes(bytes), Ok((options, 1_u8)));
     }
 }
 

@@ -6,9 +6,10 @@ use cache_lock::{LockError, LockKey, LockManager, LockOptions, OnLost};
 use cache_lock::{SingleFlight, single_flight::Recorded};
 use tokio::{sync::Mutex, task::JoinError, time::sleep};
 
-/// `timeout` and `expire` outlast a failover of 35 s. A lost lock does not interrupt a charge.
+/// `timeout` suits clients that wait 30 s, and `expire` outlasts a failover of 35 s. A lost lock
+/// does not interrupt a charge.
 const LOCK: LockOptions = LockOptions::new()
-    .timeout(Duration::from_secs(45))
+    .timeout(Duration::from_secs(20))
     .expire(Duration::from_secs(70))
     .on_lost(OnLost::Finish);
 const ONCE: SingleFlight<Recorded> =

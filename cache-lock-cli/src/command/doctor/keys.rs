@@ -13,6 +13,8 @@ use crate::command::{
 const NAMED: usize = 3;
 /// The size of a fence on a 64-bit server, without its name.
 const FENCE_BYTES: u64 = 105;
+/// The share of `maxmemory` from which fences are reported.
+const LARGE_SHARE: f64 = 0.25;
 
 pub(super) async fn check(
     server: &ServerHandle,
@@ -77,4 +79,11 @@ async fn fences(server: &ServerHandle, found: &Found, report: &mut Report) {
     let mebibytes = bytes / f64::from(1 << 20);
     report.figure("estimated_fences", (found.fences as f64 * scale).round() as u64);
     report.figure("estimated_fences_mib", (mebibytes * 100.0).round() / 100.0);
+
+    if let Some(limit) = report.number("maxmemory_mib").filter(|limit| *limit > 0.0)
+        && mebibytes >= LARGE_SHARE * limit
+    {
+        let percent = (100.0 * mebibytes / limit).round();
+        report.find(Problem::Fences, format!("fences take about {percent} % of `maxmemory`"));
+    }
 }

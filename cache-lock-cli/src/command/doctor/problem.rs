@@ -77,6 +77,8 @@ pub(super) enum Problem {
     Polling,
     /// The memory is nearly full
     MemoryFull,
+    /// Fences take a quarter of the memory limit or more
+    Fences,
     /// A restart loses locks
     Persistence,
     /// A machine crash loses the locks of the last half minute
@@ -221,7 +223,11 @@ impl Problem {
             ),
             Self::MemoryFull => (
                 Warning,
-                "A full server refuses new locks. Remove data that you do not need, or if the machine has memory to spare, raise the limit: `CONFIG SET maxmemory <bytes>`.",
+                "A full server refuses new locks. If the estimated fences take much of it, shorten `fence_lifetime` in all processes, which applies only to new fences. Remove other data that you do not need, or if the machine has memory to spare, raise the limit: `CONFIG SET maxmemory <bytes>`.",
+            ),
+            Self::Fences => (
+                Warning,
+                "Each key with a fencing token leaves a fence, by default for a day. Shorten the builder's `fence_lifetime` in all processes, for example to ten minutes, but keep it above any step or difference of the servers' clocks. Existing fences stay until they expire, so if the machine has memory to spare, also raise the limit: `CONFIG SET maxmemory <bytes>`.",
             ),
             Self::Persistence => (
                 Warning,

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use test_support::{Cluster, Data, RedisBuilder, RedisServer, ReplicatedRedis, wait_until};
 
-use super::{RULES, denied, problems, sound};
+use super::{RULES, denied, problems, sound, with_fences};
 use crate::{LONG, unreachable::announce_dead_end};
 
 const FILL: &str = "for i = 1, 1000 do redis.call('SET', '{data}:' .. i, i) end";
@@ -126,6 +126,14 @@ fn full_memory_is_cured() {
     server.cli(&["SETRANGE", "page", "95000000", "x"]);
 
     cure("memory-full", &server, &server.url());
+}
+
+#[test]
+fn fences_are_reported_from_a_quarter_of_the_memory_and_cured() {
+    assert_eq!(finding(&with_fences(18_000).url(), "fences"), None);
+
+    let server = with_fences(22_000);
+    cure("fences", &server, &server.url());
 }
 
 #[test]

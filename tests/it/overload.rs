@@ -1,0 +1,5 @@
+//! More calls than a key can serve, and `max_waiters`.
+
+#[cfg(feature = "serde")]
+mod lasting;
+mod limit;

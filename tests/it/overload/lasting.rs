@@ -1,0 +1,221 @@
+//! Ten times a key's capacity, from clients that wait 5 s.
+
+use std::time::Duration;
+
+use cache_lock::{LockError, LockManager, LockOptions, cache_lock};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::common::{
+    log::Log,
+    simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
+    waiters::wait_until_idle,
+};
+
+simulated! {
+    [redis]:
+        limit_keeps_the_capacity,
+        without_a_limit_few_are_served_and_the_log_says_why,
+        shorter_timeout_keeps_the_capacity,
+        rare_late_drops_are_no_overload,
+        calls_count_until_their_group_starts,
+        calls_of_a_member_count_until_their_results_arrive;
+}
+
+const BODY: Duration = ms(200);
+const CLIENT_TIMEOUT: Duration = ms(5000);
+const OPTIONS: LockOptions = PATIENT.timeout(CLIENT_TIMEOUT);
+/// The queue has its final length after this time.
+const WARM_UP: Duration = ms(6000);
+const MEASURED: Duration = ms(6000);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Plain,
+    Combine,
+    Fleet,
+}
+
+#[cache_lock(prefix = "hot", options = options)]
+async fn plain(options: LockOptions) -> Result<(), LockError> {
+    sleep(BODY).await;
+    Ok(())
+}
+
+#[cache_lock(prefix = "hot", options = options, combine = items, combine_at_most = 10)]
+async fn combined(
+    #[lock_shared] options: LockOptions,
+    items: Vec<u8>,
+) -> Result<Vec<u8>, LockError> {
+    sleep(BODY).await;
+    Ok(items)
+}
+
+#[cache_lock(prefix = "hot", options = options, combine = items, combine_at_most = 10, fleet = "v1")]
+async fn in_fleet(
+    #[lock_shared] options: LockOptions,
+    items: Vec<u8>,
+) -> Result<Vec<u8>, LockError> {
+    sleep(BODY).await;
+    Ok(items)
+}
+
+impl Kind {
+    async fn call(self, locks: LockManager, options: LockOptions) -> Result<(), LockError> {
+        match self {
+            Self::Plain => locks.scope(plain(options)).await,
+            Self::Combine => locks.scope(combined(options, vec![1])).await.map(drop),
+            Self::Fleet => locks.scope(in_fleet(options, vec![1])).await.map(drop),
+        }
+    }
+
+    fn time_for_each_call(self) -> Duration {
+        if self == Self::Plain { BODY } else { BODY / 10 }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Report {
+    /// The calls that were served in time, as a share of the capacity.
+    served: f64,
+    slowest_refusal: Duration,
+    most_open_calls: usize,
+}
+
+async fn overload(store: &TestStore, kind: Kind, processes: usize, options: LockOptions) -> Report {
+    let mut managers = Vec::new();
+    for _ in 0..processes {
+        managers.push(store.manager().await);
+    }
+
+    let start = Instant::now();
+    let mut clients = JoinSet::new();
+    let mut report = Report::default();
+    for locks in managers.iter().cycle().take_while(|_| start.elapsed() < WARM_UP + MEASURED) {
+        let arrived = Instant::now();
+        let call = timeout(CLIENT_TIMEOUT, kind.call(locks.clone(), options));
+        clients.spawn(async move { (call.await, arrived.elapsed()) });
+        sleep(kind.time_for_each_call() / 10).await;
+
+        while let Some(client) = clients.try_join_next() {
+            match client.expect("no panic") {
+                (Ok(Ok(())), _) if start.elapsed() > WARM_UP => {
+                    report.served += kind.time_for_each_call().div_duration_f64(MEASURED);
+                }
+                (Ok(Err(error)), waited) => {
+                    assert!(error.is_contended(), "{error}");
+                    report.slowest_refusal = report.slowest_refusal.max(waited);
+                }
+                _ => {}
+            }
+        }
+        report.most_open_calls = report.most_open_calls.max(clients.len());
+    }
+
+    let other = managers[0].acquire("cold", &options).await.expect("another key is free");
+    assert!(other.waited() < ms(10), "{:?}", other.waited());
+    drop(other);
+
+    clients.join_all().await;
+    for locks in managers {
+        kind.call(locks.clone(), options).await.expect("the overload has ended");
+        wait_until_idle(&locks).await;
+    }
+
+    println!("{kind:?}, {processes} processes: {report:?}");
+    report
+}
+
+fn has_warned(log: &Log) -> bool {
+    !log.matching(|record| record.field("warning") == "\"overload\"").is_empty()
+}
+
+async fn limit_keeps_the_capacity(store: TestStore) {
+    for (kind, limit, running) in
+        [(Kind::Plain, 4, 1), (Kind::Combine, 20, 10), (Kind::Fleet, 20, 10)]
+    {
+        for processes in [1, 4] {
+            let report = overload(&store, kind, processes, OPTIONS.max_waiters(limit)).await;
+
+            assert!(report.served >= 0.9);
+            assert_eq!(report.slowest_refusal, Duration::ZERO);
+            // One section may begin before the callers of the last one have returned.
+            assert!(report.most_open_calls <= processes * limit + 2 * running);
+        }
+    }
+}
+
+async fn without_a_limit_few_are_served_and_the_log_says_why(store: TestStore) {
+    for kind in [Kind::Plain, Kind::Combine] {
+        let log = Log::record();
+        let report = overload(&store, kind, 1, OPTIONS).await;
+
+        assert!(report.served < 0.2);
+        assert!(has_warned(&log));
+    }
+}
+
+async fn shorter_timeout_keeps_the_capacity(store: TestStore) {
+    let log = Log::record();
+    let options = OPTIONS.timeout(CLIENT_TIMEOUT - 2 * BODY);
+
+    assert!(overload(&store, Kind::Plain, 4, options).await.served >= 0.9);
+    assert!(!has_warned(&log));
+}
+
+async fn rare_late_drops_are_no_overload(store: TestStore) {
+    let log = Log::record();
+    let locks = store.manager().await;
+
+    for _ in 0..30 {
+        let holder = locks.run("hot", &OPTIONS, async |_| sleep(ms(4000)).await);
+        let impatient = timeout(ms(4100), Kind::Plain.call(locks.clone(), OPTIONS));
+
+        assert!(matches!(tokio::join!(biased; holder, impatient), (Ok(()), Err(_))));
+    }
+    assert!(!has_warned(&log));
+}
+
+/// Starts three calls with a limit of two, one after another. Returns how many were admitted.
+async fn admitted(kind: Kind, locks: &LockManager) -> usize {
+    let mut calls = Vec::new();
+    for _ in 0..3 {
+        calls.push(tokio::spawn(kind.call(locks.clone(), OPTIONS.max_waiters(2))));
+        sleep(ms(20)).await;
+    }
+
+    calls.iter().filter(|call| !call.is_finished()).count()
+}
+
+async fn calls_count_until_their_group_starts(store: TestStore) {
+    let locks = store.manager().await;
+
+    for kind in [Kind::Combine, Kind::Fleet] {
+        let holder = locks.lock("hot").await.expect("it is free");
+        assert_eq!(admitted(kind, &locks).await, 2, "{kind:?}");
+
+        drop(holder);
+        sleep(BODY / 4).await;
+        assert_eq!(admitted(kind, &locks).await, 2, "{kind:?}");
+        wait_until_idle(&locks).await;
+    }
+}
+
+async fn calls_of_a_member_count_until_their_results_arrive(store: TestStore) {
+    let leader = store.manager().await;
+    let member = store.manager().await;
+    let holder = leader.lock("hot").await.expect("it is free");
+    assert_eq!(admitted(Kind::Fleet, &leader).await, 2);
+    assert_eq!(admitted(Kind::Fleet, &member).await, 2);
+
+    drop(holder);
+    sleep(BODY / 4).await;
+    assert_eq!(admitted(Kind::Fleet, &member).await, 0);
+
+    // The first call starts a group of its own at once.
+    sleep(BODY).await;
+    assert_eq!(admitted(Kind::Fleet, &member).await, 3);
+}

@@ -1,0 +1,8 @@
+use cache_lock::{LockError, cache_lock};
+
+#[cache_lock(prefix = "stock", timeout = 0, max_waiters = 4)]
+async fn buy() -> Result<(), LockError> {
+    Ok(())
+}
+
+fn main() {}
