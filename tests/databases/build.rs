@@ -6,6 +6,7 @@ use std::{env, fs, io, path::Path};
 fn main() -> io::Result<()> {
     write("unlocked.rs", &unlocked(&read("flash_sale.rs")?))?;
     write("group_sale.rs", &read("group_sale.rs")?)?;
+    write("hot_checkout.rs", &read("hot_checkout.rs")?)?;
 
     let checkout = read("checkout.rs")?;
     write("checkout.rs", &checkout)?;

@@ -1,4 +1,5 @@
-//! The README's `buy` sells exactly its stock, whatever happens to its callers and its writes.
+//! The README's `buy` and that of `hot_checkout.rs` sell exactly their stock, whatever happens to
+//! their callers and their writes.
 
 mod common;
 
@@ -7,7 +8,9 @@ use std::{collections::BTreeSet, future::poll_fn, pin::pin, task::Poll, time::Du
 use cache_lock::LockManager;
 use mongodb::{Client, Database, bson::doc};
 use serde::Deserialize;
-use test_support::{MongoServer, RedisServer, Running, Trial, fail_each_write, wait_until};
+use test_support::{
+    MongoServer, RedisServer, Running, Trial, eventually, fail_each_write, wait_until,
+};
 use tokio::{task::JoinSet, time};
 
 use self::common::start;
@@ -29,10 +32,41 @@ macro_rules! program {
     };
 }
 
-program!(example, "/checkout.rs");
+program!(plain, "/checkout.rs");
 program!(control, "/checkout_control.rs");
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_checkout-sale");
+#[expect(dead_code, reason = "`main` runs as a program")]
+mod hot {
+    include!(concat!(env!("OUT_DIR"), "/hot_checkout.rs"));
+
+    pub(super) async fn call(db: mongodb::Database, id: &str, buyer: u32) -> Result<bool, Error> {
+        Ok(buy(Shop { items: db.collection("items") }, id.to_owned(), vec![buyer]).await?[0])
+    }
+
+    pub(super) async fn call_with_retries(
+        db: mongodb::Database,
+        buyer: u32,
+    ) -> Result<bool, Error> {
+        click(Shop { items: db.collection("items") }, buyer).await
+    }
+}
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Clone, Copy)]
+enum Example {
+    Plain,
+    Hot,
+}
+
+impl Example {
+    async fn call(self, db: Database, id: &str, buyer: u32) -> Result<bool, Error> {
+        match self {
+            Self::Plain => plain::call(db, id, buyer).await,
+            Self::Hot => hot::call(db, id, buyer).await,
+        }
+    }
+}
 
 #[derive(Deserialize)]
 struct Item {
@@ -62,7 +96,11 @@ impl Item {
 }
 
 async fn stocked(uri: &str, id: &str, stock: i32) -> Database {
-    let db = Client::with_uri_str(uri).await.expect("the URI is valid").database("checkout");
+    stocked_in("checkout", uri, id, stock).await
+}
+
+async fn stocked_in(database: &str, uri: &str, id: &str, stock: i32) -> Database {
+    let db = Client::with_uri_str(uri).await.expect("the URI is valid").database(database);
     let item = doc! { "_id": id, "stock": stock, "orders": [] };
     db.collection("items").insert_one(item).await.expect("the item is new");
 
@@ -86,6 +124,11 @@ async fn disconnect_at<T>(wait: u32, call: impl Future<Output = T>) -> Option<T>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_callers_that_retry_get_one_unit_each() {
+    drop_callers(Example::Plain).await;
+    drop_callers(Example::Hot).await;
+}
+
+async fn drop_callers(example: Example) {
     let (redis, mongo) = (RedisServer::start(), MongoServer::private());
     let db = stocked(mongo.uri(), "phone", 30).await;
     let connect = || LockManager::builder().connect_lazy(&redis.url()).expect("a valid URL");
@@ -99,7 +142,7 @@ async fn dropped_callers_that_retry_get_one_unit_each() {
         buyers.spawn(async move {
             let mut wait = 1;
             loop {
-                let call = locks.scope(example::call(db.clone(), "phone", buyer));
+                let call = locks.scope(example.call(db.clone(), "phone", buyer));
                 if let Some(bought) = disconnect_at(wait, call).await {
                     return bought.expect("the servers reply").then_some(buyer);
                 }
@@ -127,11 +170,11 @@ async fn without_lock_and_fence_it_oversells() {
     assert!(Item::read(&db, "phone").await.stock < 0);
 }
 
-/// Blocks the updates of the client `killed` after its tenth sale. Its first creates the stock.
-async fn block_eleventh_sale(db: &Database) {
+/// Blocks the updates of the client `killed` after this many sales. Its first creates the stock.
+async fn block_sales_after(sales: i32, db: &Database) {
     let command = doc! {
         "configureFailPoint": "failCommand",
-        "mode": { "skip": 11 },
+        "mode": { "skip": sales + 1 },
         "data": {
             "appName": "killed",
             "failCommands": ["update"],
@@ -145,27 +188,40 @@ async fn block_eleventh_sale(db: &Database) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sale_goes_on_after_its_holder_is_killed() {
+    kill_holder(env!("CARGO_BIN_EXE_checkout-sale"), "checkout", 10).await;
+}
+
+/// Its first group may already sell the whole stock.
+#[tokio::test(flavor = "multi_thread")]
+async fn hot_sale_goes_on_after_its_leader_is_killed() {
+    kill_holder(env!("CARGO_BIN_EXE_hot-checkout-sale"), "hot_checkout", 0).await;
+}
+
+/// `name` is that of the program's database and namespace.
+async fn kill_holder(program: &str, name: &str, sales: i32) {
     let redis = RedisServer::start();
     let mongo = MongoServer::with(&["--setParameter", "enableTestCommands=1"]);
-    let db = stocked(mongo.uri(), "phone", 30).await;
+    let db = stocked_in(name, mongo.uri(), "phone", 30).await;
 
-    block_eleventh_sale(&db).await;
+    block_sales_after(sales, &db).await;
     let url = format!("REDIS_URL={}", redis.url());
     let uri = format!("MONGODB_URI=mongodb://127.0.0.1:{}/?appName=killed", mongo.port());
-    let killed = Running::start("env", &[&url, &uri, PROGRAM]);
+    let killed = Running::start("env", &[&url, &uri, program]);
 
-    let ten_sales = async {
-        while Item::read(&db, "phone").await.stock > 20 {
+    let first_sales = async {
+        while Item::read(&db, "phone").await.stock > 30 - sales {
             time::sleep(Duration::from_millis(10)).await;
         }
     };
-    time::timeout(Duration::from_secs(60), ten_sales).await.expect("the program sells");
+    time::timeout(Duration::from_secs(60), first_sales).await.expect("the program sells");
 
-    wait_until("it holds the lock", || redis.cli(&["EXISTS", "checkout:stock:phone"]) == "1");
+    wait_until("it holds the lock", || {
+        redis.cli(&["EXISTS", &format!("{name}:stock:phone")]) == "1"
+    });
     killed.process.signal("KILL");
     assert_eq!(killed.finish().code, None);
 
-    for copy in [(); 2].map(|()| start(PROGRAM, &redis, &mongo)) {
+    for copy in [(); 2].map(|()| start(program, &redis, &mongo)) {
         let output = copy.finish();
         assert_eq!(output.stdout, "sold 30, left 0\n", "{output:?}");
     }
@@ -173,11 +229,11 @@ async fn sale_goes_on_after_its_holder_is_killed() {
 }
 
 /// Two buyers compete for the last unit of an item.
-async fn compete(trial: Trial) {
+async fn compete(example: Example, trial: Trial) {
     let id = trial.number().to_string();
     let db = stocked(&trial.uri(), &id, 1).await;
     let locks = LockManager::in_memory();
-    let buy = |buyer| locks.scope(example::call(db.clone(), &id, buyer));
+    let buy = |buyer| locks.scope(example.call(db.clone(), &id, buyer));
 
     let first = trial.disturb(buy(1)).await;
     let rival_has_it = buy(2).await.expect("the server replies");
@@ -191,5 +247,33 @@ async fn compete(trial: Trial) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_writes_do_not_oversell() {
-    fail_each_write(&MongoServer::private(), 8, compete).await;
+    let mongo = MongoServer::private();
+
+    for example in [Example::Plain, Example::Hot] {
+        fail_each_write(&mongo, 8, |trial| compete(example, trial)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn buyers_beyond_max_waiters_retry() {
+    let redis = RedisServer::start();
+    let mongo = MongoServer::private();
+    let db = stocked(mongo.uri(), "phone", 1010).await;
+    let locks = LockManager::builder().connect_lazy(&redis.url()).expect("a valid URL");
+    let gate = locks.lock("stock:phone").await.expect("it is free");
+
+    let mut buyers = JoinSet::new();
+    for buyer in 0..1010 {
+        let locks = locks.clone();
+        let call = hot::call_with_retries(db.clone(), buyer);
+        buyers.spawn(async move { locks.scope(call).await });
+    }
+
+    eventually("some are refused", || locks.stats().contended >= 10).await;
+    drop(gate);
+
+    for has_unit in buyers.join_all().await {
+        assert!(has_unit.expect("a retry succeeds"));
+    }
+    Item::read(&db, "phone").await.audit(1010);
 }

@@ -83,6 +83,7 @@ async fn stock_of_each_example_may_be_an_int64_or_a_double() {
     let examples = [
         (PROGRAM, "group_sale", Bson::from(7)),
         (env!("CARGO_BIN_EXE_checkout-sale"), "checkout", Bson::from("phone")),
+        (env!("CARGO_BIN_EXE_hot-checkout-sale"), "hot_checkout", Bson::from("phone")),
         (env!("CARGO_BIN_EXE_flash-sale-locked"), "flash_sale", Bson::from("phone")),
     ];
 
@@ -109,6 +110,7 @@ fn each_example_reads_from_the_primary() {
     for (program, sold) in [
         (PROGRAM, "sold 300,"),
         (env!("CARGO_BIN_EXE_checkout-sale"), "sold 30,"),
+        (env!("CARGO_BIN_EXE_hot-checkout-sale"), "sold 30,"),
         (env!("CARGO_BIN_EXE_flash-sale-locked"), "sold 30,"),
     ] {
         let output = Running::start("env", &[&url, &uri, program]).finish();

@@ -121,6 +121,8 @@ async fn last_unit_is_sold_once_through_a_rollback_unless_w_is_1() -> Result<(),
     for (example, command) in [
         (Example::Checkout, "findAndModify"),
         (Example::Checkout, "update"),
+        (Example::HotCheckout, "findAndModify"),
+        (Example::HotCheckout, "update"),
         (Example::GroupSale, "commitTransaction"),
     ] {
         let [confirmed, stored] = compete(&deployment, example, command, "majority").await?;
@@ -178,7 +180,7 @@ async fn four_processes_sell_the_stock_through_two_rollbacks_and_a_killed_holder
         admin(member, doc! { "setParameter": 1, "transactionLifetimeLimitSeconds": 5 }).await;
     }
 
-    for example in [Example::Checkout, Example::GroupSale] {
+    for example in [Example::Checkout, Example::HotCheckout, Example::GroupSale] {
         let redis = RedisServer::start();
         let database = format!("{example:?}");
         let db = Client::with_uri_str(&deployment.uri).await?.database(&database);

@@ -23,6 +23,15 @@ mod checkout {
 }
 
 #[expect(dead_code, reason = "other tests run `main`")]
+mod hot_checkout {
+    include!(concat!(env!("OUT_DIR"), "/hot_checkout.rs"));
+
+    pub(super) async fn call(db: &mongodb::Database, buyer: u32) -> Result<bool, Error> {
+        Ok(buy(Shop { items: db.collection("items") }, "7".to_owned(), vec![buyer]).await?[0])
+    }
+}
+
+#[expect(dead_code, reason = "other tests run `main`")]
 mod group_sale {
     include!(concat!(env!("OUT_DIR"), "/group_sale.rs"));
 
@@ -35,6 +44,7 @@ mod group_sale {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Example {
     Checkout,
+    HotCheckout,
     GroupSale,
 }
 
@@ -43,6 +53,7 @@ impl Example {
     pub(crate) async fn buy(self, db: &Database, buyer: u32) -> Result<bool, Error> {
         match self {
             Self::Checkout => checkout::call(db, buyer).await,
+            Self::HotCheckout => hot_checkout::call(db, buyer).await,
             Self::GroupSale => group_sale::call(db, buyer).await,
         }
     }
