@@ -174,6 +174,34 @@ fn rustdoc_of_the_attribute_is_the_manuals_page() {
     assert!(read(RUSTDOC) == read("docs/attribute.md"), "run: cp docs/attribute.md {RUSTDOC}");
 }
 
+/// The statements or fields of the top-level item that begins with `start`, without its rustdoc.
+fn contents<'a>(source: &'a str, start: &str) -> Vec<&'a str> {
+    let (_, rest) = source.split_once(start).expect(start);
+    let (_, rest) = rest.split_once("{\n").expect("the item has a block");
+    let (block, _) = rest.split_once("\n}\n").expect("the block ends");
+
+    block.lines().filter(|line| !line.contains("///")).collect()
+}
+
+#[test]
+fn benchmark_times_the_bodies_of_the_examples() {
+    let benchmark = read("benches/comparison/suite/src/sale/bodies.rs");
+    let of_checkout = ["struct Item", "struct Order", "impl Shop"];
+
+    for (name, function, types) in [
+        ("checkout", "fn buy(", &of_checkout[..]),
+        ("hot_checkout", "fn buy(", &of_checkout),
+        ("group_sale", "fn sell(", &["enum Sale"]),
+    ] {
+        let example = read(format!("examples/{name}.rs"));
+        assert_eq!(contents(&benchmark, &format!("fn {name}(")), contents(&example, function));
+
+        for item in types {
+            assert_eq!(contents(&benchmark, item), contents(&example, item), "{name}");
+        }
+    }
+}
+
 #[test]
 fn book_has_every_page_once() {
     let mut chapters: Vec<_> = links(&read("docs/SUMMARY.md")).collect();

@@ -7,6 +7,7 @@ mod distributed_lock;
 mod raw;
 mod redis_lock;
 mod rslock;
+mod strategy;
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::raw::{FOREIGN_RELEASE_RUNS, Foreign};
+pub(crate) use self::strategy::Strategy;
 use crate::{
     Error,
     section::{Body, Interval},
@@ -106,45 +108,6 @@ pub(crate) enum Voter {
     Unfenced,
     /// `Fenced`, while one server is stopped with SIGSTOP.
     BesideStopped,
-}
-
-/// How the sale makes a purchase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Strategy {
-    /// The baseline: a conditional `$inc` and an insert, without a lock.
-    LockFree,
-    /// A read, an update and an insert under `#[cache_lock]`.
-    Locked,
-    /// The same body with `combine`.
-    Combined,
-    /// The same body with `combine` and `fleet`.
-    Fleet,
-    /// `combine` around a fenced transaction.
-    Transaction,
-    /// One task in each process executes the lock-free writes for all waiting buyers at once.
-    LockFreeGrouped,
-}
-
-impl Strategy {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::Fleet,
-        Self::Combined,
-        Self::LockFreeGrouped,
-        Self::LockFree,
-        Self::Locked,
-        Self::Transaction,
-    ];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::LockFree => "lock-free",
-            Self::Locked => "under the lock",
-            Self::Combined => "combined",
-            Self::Fleet => "fleet",
-            Self::Transaction => "combined, fenced transaction",
-            Self::LockFreeGrouped => "lock-free, grouped",
-        }
-    }
 }
 
 /// The other crates.
@@ -255,9 +218,6 @@ impl Kind {
         match self {
             Self::Raw { .. } | Self::RawNagle | Self::Unfenced => true,
             Self::Peer(peer, _) => peer != Peer::AsyncRedisLock,
-            Self::Sale(strategy) => {
-                matches!(strategy, Strategy::Locked | Strategy::Combined | Strategy::Fleet)
-            }
             Self::OnQuorum(voter) => voter == Voter::Rslock,
             Self::OnCluster(lock) => lock != Clustered::CacheLock,
             Self::RawFenced
@@ -269,6 +229,7 @@ impl Kind {
             | Self::RawSet
             | Self::Set
             | Self::LocalSemaphore
+            | Self::Sale(_)
             | Self::InMemory => false,
         }
     }

@@ -16,7 +16,7 @@ mod task;
 mod worker;
 mod workload;
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::LazyLock};
 
 use clap::Parser;
 
@@ -40,6 +40,8 @@ fn main() -> ExitCode {
 }
 
 fn benchmark(options: &Options) -> Result<(), Error> {
+    LazyLock::force(&report::COMMIT);
+
     let sockets = SocketDirectory::new()?;
     let plans = workload::plan(options, sockets.path());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

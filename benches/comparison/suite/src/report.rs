@@ -13,7 +13,7 @@ mod targets;
 
 use std::fs;
 
-pub(crate) use self::row::Row;
+pub(crate) use self::{machine::COMMIT, row::Row};
 use crate::{
     Error,
     cli::{Options, Workload},

@@ -1,7 +1,10 @@
 //! Runs the plans in rounds of worker processes, and collects the results.
 
+mod sale;
+
 use std::time::Duration;
 
+use child_process::Child;
 use indicatif::{ProgressBar, ProgressStyle};
 use test_support::{Cluster, Proxy, RedisServer};
 
@@ -14,7 +17,7 @@ use crate::{
     sale::Stock,
     section::{Interval, overlaps},
     server::{Counters, Spent},
-    worker::{self, Job},
+    worker::{self, Job, Message},
     workload::{Case, Figure, Plan},
 };
 
@@ -165,8 +168,12 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
                 if plan.servers[case.server] == 0 {
                     nodes.iter().for_each(|node| drop(node.cli(&["FLUSHALL"])));
                 }
+                let sample = match &stock {
+                    Some(stock) => sale::run(case, nodes, stock, runs).await,
+                    None => run(case, nodes, runs).await,
+                };
                 // A case that fails completely must not discard the results of the others.
-                let sample = run(case, nodes, stock.as_ref(), runs).await.unwrap_or_else(|error| {
+                let sample = sample.unwrap_or_else(|error| {
                     let Case { kind, .. } = case;
                     let (name, workload) = (kind.name(), plan.workload.name());
                     bar.suspend(|| eprintln!("{workload}, {name}, {}: {error}", case.settings()));
@@ -199,15 +206,7 @@ fn server(keys: u32) -> RedisServer {
     server
 }
 
-async fn run(
-    case: &Case,
-    nodes: &[RedisServer],
-    stock: Option<&Stock>,
-    run: u64,
-) -> Result<Sample, Error> {
-    if let Some(stock) = stock {
-        stock.refill().await?;
-    }
+async fn run(case: &Case, nodes: &[RedisServer], run: u64) -> Result<Sample, Error> {
     let server = &nodes[0];
     let link = (!case.latency.is_zero()).then(|| Proxy::with_latency(server.port(), case.latency));
     let url = link.as_ref().map_or_else(|| server.url(), |link| server.url_through(link.port()));
@@ -218,6 +217,27 @@ async fn run(
         Kind::OnQuorum(_) => Vec::from_iter(nodes.iter().map(RedisServer::url)).join(" "),
         _ => url,
     };
+    let mut workers = start_workers(case, &url, None, run).await?;
+    let before = Counters::read(nodes);
+    let machine_cpu_before = clock::machine_cpu();
+    let stopped = (case.kind == Kind::OnQuorum(Voter::BesideStopped)).then(|| Stopped::new(server));
+    let outcomes = signal_workers(&mut workers).await?;
+    let machine_cpu = clock::machine_cpu().saturating_sub(machine_cpu_before);
+    drop(stopped);
+    let sends_set = case.kind.sends_set();
+    let mut spent = Counters::read(nodes).since(&before, sends_set);
+    for outcome in &outcomes {
+        without_foreign(&mut spent, outcome, sends_set);
+    }
+    Ok(Sample { machine_cpu, ..sample(case.figure, outcomes, spent) })
+}
+
+async fn start_workers(
+    case: &Case,
+    url: &str,
+    mongodb: Option<&str>,
+    run: u64,
+) -> Result<Vec<Child<Message>>, Error> {
     let mut workers = Vec::new();
     // Start a few at a time, because many processes that start together delay each other.
     for tasks in case.tasks.chunks(8) {
@@ -226,8 +246,8 @@ async fn run(
             let job = Job {
                 kind: case.kind,
                 flavour: case.flavour,
-                url: url.clone(),
-                mongodb: stock.map(|stock| stock.uri().to_owned()),
+                url: url.to_owned(),
+                mongodb: mongodb.map(str::to_owned),
                 run,
                 task: task.clone(),
             };
@@ -237,38 +257,20 @@ async fn run(
             workers.push(starting.await??);
         }
     }
-    let before = Counters::read(nodes);
-    let mongodb_cpu_before = mongodb_cpu(stock).await?;
-    let machine_cpu_before = clock::machine_cpu();
-    let stopped = (case.kind == Kind::OnQuorum(Voter::BesideStopped)).then(|| Stopped::new(server));
-    for worker in &workers {
-        worker.send(&())?;
-    }
-    let mut outcomes = Vec::new();
-    for worker in &mut workers {
-        outcomes.push(worker::outcome(worker).await?);
-    }
-    let machine_cpu = clock::machine_cpu().saturating_sub(machine_cpu_before);
-    drop(stopped);
-    let mongodb_cpu = mongodb_cpu(stock).await? - mongodb_cpu_before;
-    let sends_set = case.kind.sends_set();
-    let mut spent = Counters::read(nodes).since(&before, sends_set);
-    for outcome in &outcomes {
-        without_foreign(&mut spent, outcome, sends_set);
-    }
-    let sample = Sample { machine_cpu, mongodb_cpu, ..sample(case.figure, outcomes, spent) };
-    // A failed purchase may have taken a unit, and already counts as an error.
-    if let Some(stock) = stock.filter(|_| sample.errors == 0) {
-        stock.audit(sample.acquired).await?;
-    }
-    Ok(sample)
+    Ok(workers)
 }
 
-async fn mongodb_cpu(stock: Option<&Stock>) -> Result<Duration, Error> {
-    match stock {
-        Some(stock) => stock.cpu().await,
-        None => Ok(Duration::ZERO),
+/// Starts the task of each worker, and waits for their outcomes.
+async fn signal_workers(workers: &mut [Child<Message>]) -> Result<Vec<Outcome>, Error> {
+    for worker in &*workers {
+        worker.send(&())?;
     }
+
+    let mut outcomes = Vec::new();
+    for worker in workers {
+        outcomes.push(worker::outcome(worker).await?);
+    }
+    Ok(outcomes)
 }
 
 /// Suspends a server with SIGSTOP, and resumes it on drop.

@@ -1,15 +1,18 @@
-//! The buyers of one process in a sale of one item on MongoDB.
+//! The buyers of one process in a sale on MongoDB. Each signal from the parent starts the next item.
 
+mod bodies;
+mod rivals;
 mod seller;
 mod stock;
 
-use std::{future::pending, thread, time::Duration};
+use std::{future::pending, sync::Arc, thread, time::Duration};
 
 use cache_lock::LockManager;
 use mongodb::Client;
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::{Builder, Handle},
+    sync::mpsc::UnboundedReceiver,
     task::JoinSet,
 };
 
@@ -18,126 +21,111 @@ pub(crate) use self::stock::Stock;
 use crate::{Error, clock, implementation::Strategy, outcome::Outcome};
 
 const DATABASE: &str = "sale";
-/// The item whose sale is measured.
-const ITEM: u32 = 1;
-/// The item that is sold before the measurement, to open the connections.
-const WARM_UP_ITEM: u32 = 0;
+/// More items than any run sells.
+const ITEMS: u32 = 2000;
+/// The first items have few buyers, and only open the connections and load the scripts.
+pub(crate) const WARM_UP_ITEMS: u32 = 2;
 
 /// One process's part of a sale.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Part {
-    pub(crate) load: Load,
+    pub(crate) process: u32,
+    pub(crate) processes: u32,
+    /// The process's buyers of each item.
+    pub(crate) buyers: u32,
+    /// How many of them wait at the same time.
+    pub(crate) at_once: u32,
     pub(crate) layout: Layout,
-    /// The time that each section sleeps in addition to its requests.
-    pub(crate) delay: Duration,
-    /// No purchase starts after this time.
+    /// Items are sold until their times add up to this.
     pub(crate) duration: Duration,
 }
 
-/// When the purchases of a process start.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Load {
-    /// Each of these buyers starts its next purchase as soon as the previous one returns.
-    Buyers(u32),
-    /// Buyers arrive at random times, however many are still waiting.
-    Arrivals { per_second: f64 },
-}
-
-/// The managers and runtimes of a process, over which its buyers are spread evenly.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Layout {
-    /// The process's own runtime, and this many managers. Each manager has its own MongoDB client,
-    /// so it stands for a process.
-    Managers(u32),
-    /// One manager, and this many single-threaded runtimes, as in actix-web.
+    /// Each process has one runtime, and MongoDB has one member.
+    Plain,
+    /// Each process has this many single-threaded runtimes, as in actix-web.
     Runtimes(u32),
+    ThreeMembers,
 }
 
-/// Buyers that have connected and are waiting for the start signal.
-pub(crate) struct Buyers {
-    sellers: Vec<Seller>,
-    runtimes: Vec<Handle>,
+/// Reports that the process is ready, and then the outcome of each item.
+pub(crate) async fn serve(
+    strategy: Strategy,
     part: Part,
+    redis: &str,
+    mongodb: &str,
+    mut signals: UnboundedReceiver<()>,
+) -> Result<(), Error> {
+    let locks = LockManager::connect(redis).await?;
+    let db = Client::with_uri_str(mongodb).await?.database(DATABASE);
+    let runtimes = match part.layout {
+        Layout::Runtimes(count) => (0..count).map(|_| start_runtime()).collect::<Result<_, _>>()?,
+        _ => vec![Handle::current()],
+    };
+
+    // With `fleet`, a process may run no body during the warm-up.
+    db.list_collection_names().await?;
+    child_process::report(&None::<Outcome>)?;
+
+    for item in 0..ITEMS {
+        let seller = Seller::new(strategy, &locks, &db, item, part.processes);
+        let part = if item < WARM_UP_ITEMS { Part { buyers: 2, ..part } } else { part };
+
+        signals.recv().await;
+        child_process::report(&Some(sell_item(&seller, part, &runtimes).await))?;
+    }
+    Ok(())
 }
 
-/// The nanoseconds that each purchase of a buyer took, and the error that stopped the buyer.
-type Purchases = (Vec<u64>, Option<String>);
+async fn sell_item(seller: &Arc<Seller>, part: Part, runtimes: &[Handle]) -> Outcome {
+    let cpu = clock::cpu();
+    let started = clock::now();
 
-impl Buyers {
-    pub(crate) async fn connect(
-        strategy: Strategy,
-        part: Part,
-        redis: &str,
-        mongodb: &str,
-    ) -> Result<Self, Error> {
-        let (managers, runtimes) = match part.layout {
-            Layout::Managers(managers) => (managers, vec![Handle::current()]),
-            Layout::Runtimes(runtimes) => {
-                (1, (0..runtimes).map(|_| start_runtime()).collect::<Result<_, _>>()?)
-            }
-        };
-        let (mut sellers, mut warm_up) = (Vec::new(), Vec::new());
-        for _ in 0..managers {
-            let locks = LockManager::connect(redis).await?;
-            let db = Client::with_uri_str(mongodb).await?.database(DATABASE);
-            warm_up.push(Seller::new(strategy, locks.clone(), &db, WARM_UP_ITEM, Duration::ZERO));
-            sellers.push(Seller::new(strategy, locks, &db, ITEM, part.delay));
-        }
-        // Enough buyers to fill the driver's pool, and to reach each manager and runtime.
-        let load = match part.load {
-            Load::Buyers(buyers) => Load::Buyers(buyers.min(managers.max(16))),
-            Load::Arrivals { .. } => Load::Buyers(1),
-        };
-        let short = Part { load, duration: Duration::from_millis(200), ..part };
-        let warm_up = Self { sellers: warm_up, runtimes, part: short };
-        match warm_up.buy().await?.first_error {
-            Some(error) => Err(error.into()),
-            None => Ok(Self { sellers, runtimes: warm_up.runtimes, part }),
-        }
+    let first = part.process * part.buyers;
+    let mut clients = JoinSet::new();
+    for (client, runtime) in (0..part.at_once).zip(runtimes.iter().cycle()) {
+        let buyers = (first + client..first + part.buyers).step_by(part.at_once as usize);
+        clients.spawn_on(buy_in_turn(Arc::clone(seller), buyers), runtime);
     }
 
-    pub(crate) async fn measure(self) -> Result<Outcome, Error> {
-        let (cpu, started) = (clock::cpu(), clock::now());
-        let outcome = self.buy().await?;
-        let (cpu, ended) = (clock::cpu() - cpu, clock::now());
-        for seller in &self.sellers {
-            // Other processes may still be waiting for the results of a group that this one led.
-            seller.locks.drain(Duration::from_secs(80)).await;
-        }
-        let groups = self.sellers.iter().map(Seller::groups).sum();
-        let in_bodies = self.sellers.iter().map(Seller::time_in_bodies).sum();
-        Ok(Outcome { started, ended, cpu, groups, in_bodies, ..outcome })
-    }
-
-    async fn buy(&self) -> Result<Outcome, Error> {
-        let end = clock::now() + u64::try_from(self.part.duration.as_nanos())?;
-        let mut running = JoinSet::new();
-        let mut start = |buyer: u32, arrival: u64, end: u64| {
-            let seller = self.sellers[buyer as usize % self.sellers.len()].clone();
-            let runtime = &self.runtimes[buyer as usize % self.runtimes.len()];
-            running.spawn_on(buy_until(seller, buyer, arrival, end), runtime);
-        };
-        match self.part.load {
-            Load::Buyers(buyers) => (0..buyers).for_each(|buyer| start(buyer, clock::now(), end)),
-            Load::Arrivals { per_second } => {
-                for (buyer, arrival) in (0..).zip(arrivals(clock::now(), end, per_second)) {
-                    let pause = Duration::from_nanos(arrival.saturating_sub(clock::now()));
-                    tokio::time::sleep(pause).await;
-                    // The wait counts from the planned arrival, so a process that falls behind
-                    // does not hide its delay.
-                    start(buyer, arrival, arrival + 1);
-                }
+    let mut outcome = Outcome::default();
+    for client in clients.join_all().await {
+        match client {
+            Ok(waits) => outcome.waits.extend(waits),
+            Err(error) => {
+                outcome.failed += 1;
+                outcome.first_error.get_or_insert_with(|| error.to_string());
             }
         }
-        let mut outcome = Outcome::default();
-        for (waits, error) in running.join_all().await {
-            outcome.purchases += waits.len() as u64;
-            outcome.waits.extend(waits);
-            outcome.failed += u32::from(error.is_some());
-            outcome.first_error = outcome.first_error.or(error);
-        }
-        Ok(outcome)
     }
+
+    Outcome {
+        started,
+        ended: clock::now(),
+        cpu: clock::cpu() - cpu,
+        purchases: outcome.waits.len() as u64,
+        groups: seller.groups(),
+        in_bodies: seller.time_in_bodies(),
+        ..outcome
+    }
+}
+
+/// Returns the nanoseconds that each purchase took.
+async fn buy_in_turn(
+    seller: Arc<Seller>,
+    buyers: impl Iterator<Item = u32>,
+) -> Result<Vec<u64>, Error> {
+    let mut waits = Vec::new();
+
+    for buyer in buyers {
+        let requested_at = clock::now();
+        if !seller.sell(buyer).await? {
+            return Err("the item is sold out".into());
+        }
+        waits.push(clock::now() - requested_at);
+    }
+    Ok(waits)
 }
 
 /// Starts a single-threaded runtime that runs until the process exits.
@@ -146,38 +134,4 @@ fn start_runtime() -> std::io::Result<Handle> {
     let handle = runtime.handle().clone();
     thread::spawn(move || runtime.block_on(pending::<()>()));
     Ok(handle)
-}
-
-/// The times of a Poisson process, in nanoseconds.
-fn arrivals(start: u64, end: u64, per_second: f64) -> impl Iterator<Item = u64> {
-    let gap = move || (-(1.0 - fastrand::f64()).ln() / per_second * 1e9) as u64;
-    std::iter::successors(Some(start + gap()), move |last| Some(last + gap()))
-        .take_while(move |arrival| *arrival < end)
-}
-
-async fn buy_until(seller: Seller, buyer: u32, mut requested_at: u64, end: u64) -> Purchases {
-    let mut waits = Vec::new();
-    while requested_at < end {
-        match seller.sell(buyer).await {
-            Ok(true) => {}
-            Ok(false) => return (waits, Some("the item is sold out".to_owned())),
-            Err(error) => return (waits, Some(error.to_string())),
-        }
-        let served = clock::now();
-        waits.push(served - requested_at);
-        requested_at = served;
-    }
-    (waits, None)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::arrivals;
-
-    #[test]
-    fn arrivals_have_the_requested_rate() {
-        fastrand::seed(1);
-        let times: Vec<_> = arrivals(5, 10_000_000_005, 3000.0).collect();
-        assert!(times.is_sorted() && (29_000..31_000).contains(&times.len()), "{}", times.len());
-    }
 }

@@ -9,7 +9,7 @@ use crate::{
     Error, clock,
     implementation::{Foreign, Held, Implementation, Kind, Role, name},
     outcome::Outcome,
-    sale::{self, Buyers},
+    sale,
     section::{Body, Interval, Notification, Signal, Work},
 };
 
@@ -99,7 +99,6 @@ enum Ready {
         failed: Outcome,
         milliseconds: u64,
     },
-    Sell(Buyers),
 }
 
 /// One of the two processes that take turns.
@@ -123,12 +122,7 @@ pub(crate) async fn prepare(
     kind: Kind,
     run: u64,
     url: &str,
-    mongodb: Option<&str>,
 ) -> Result<Prepared, Error> {
-    if let (Task::Sell(part), Kind::Sale(strategy), Some(mongodb)) = (&task, kind, mongodb) {
-        let task = Ready::Sell(Buyers::connect(strategy, *part, url, mongodb).await?);
-        return Ok(Prepared { lock: None, run, task });
-    }
     if let Task::TakeTurnsAsForeigner(turns) = task {
         let record = kind.record(&name(run, 0));
         let signal = Arc::new(Signal::open(&turns.directory, turns.process)?);
@@ -154,7 +148,7 @@ pub(crate) async fn prepare(
             Ready::TakeTurns(turns, signal, Player::With(lock.clone(), run))
         }
         Task::TakeTurnsAsForeigner(..) | Task::Sell(_) => {
-            unreachable!("this task was handled above")
+            unreachable!("this task was handled earlier")
         }
         Task::Hold { leases, milliseconds } => {
             let (held, failed) = acquire_all(&lock, run, leases).await?;
@@ -174,7 +168,6 @@ impl Prepared {
                 cycle(lock, run, cycles, process).await
             }
             (Ready::Crowd { callers, barrier }, _) => crowd(callers, &barrier).await?,
-            (Ready::Sell(buyers), _) => return buyers.measure().await,
             (Ready::TakeTurns(turns, signal, player), _) => {
                 take_turns(&turns, &signal, player).await?
             }

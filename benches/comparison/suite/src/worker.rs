@@ -10,6 +10,7 @@ use crate::{
     Error,
     implementation::Kind,
     outcome::Outcome,
+    sale,
     task::{self, Task},
 };
 
@@ -87,7 +88,12 @@ pub(crate) fn main() -> Result<(), Error> {
 
 async fn work(job: Job, mut start_signal: UnboundedReceiver<()>) -> Result<Outcome, Error> {
     let Job { kind, url, mongodb, run, task, .. } = job;
-    let prepared = task::prepare(task, kind, run, &url, mongodb.as_deref()).await?;
+    if let (Task::Sell(part), Kind::Sale(strategy), Some(mongodb)) = (&task, kind, mongodb) {
+        sale::serve(strategy, *part, &url, &mongodb, start_signal).await?;
+        return Err("the sale has no item left".into());
+    }
+
+    let prepared = task::prepare(task, kind, run, &url).await?;
     child_process::report(&None::<Outcome>)?;
     start_signal.recv().await;
     prepared.start().await

@@ -1,6 +1,14 @@
 //! Describes the machine and the software of a run.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, sync::LazyLock};
+
+/// The commit that is measured. It is read before the run, which itself changes the checkout.
+pub(crate) static COMMIT: LazyLock<String> = LazyLock::new(|| {
+    let describe = ["describe", "--always", "--abbrev=8", "--exclude=*", "--dirty= with changes"];
+    let commit = output("git", &[&["-C", env!("CARGO_MANIFEST_DIR")], &describe[..]].concat());
+
+    if commit.is_empty() { "an unknown commit".to_owned() } else { format!("commit {commit}") }
+});
 
 /// The processor, the system, and the versions of the programs that are involved.
 pub(super) fn description() -> String {
@@ -12,16 +20,17 @@ pub(super) fn description() -> String {
         .map_or("an unknown processor", |(_, name)| name.trim());
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!(
-        "{processor}, {cores} cores; Linux {}; {}; {}",
+        "cache-lock at {}; {processor}, {cores} cores; Linux {}; {}; {}",
+        *COMMIT,
         kernel.trim(),
-        output("redis-server", "--version")
+        output("redis-server", &["--version"])
             .split(' ')
             .find_map(|word| word.strip_prefix("v="))
             .map_or("an unknown version of Redis".to_owned(), |version| {
                 format!("Redis {version}")
             }),
         // Omit the commit and the date.
-        output("rustc", "--version").split(" (").next().unwrap_or_default()
+        output("rustc", &["--version"]).split(" (").next().unwrap_or_default()
     )
 }
 
@@ -40,8 +49,8 @@ pub(super) fn versions(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| format!("{name} {}", version(name).unwrap_or("?"))).collect()
 }
 
-fn output(program: &str, argument: &str) -> String {
-    let output = Command::new(program).arg(argument).output();
+fn output(program: &str, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output();
     output
         .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
         .unwrap_or_default()

@@ -56,9 +56,7 @@ const METHOD: &str = "\
 ";
 
 const TABLES: &str = "\
-# Benchmark tables
-
-Generated with [Benchmarks](../benchmarks.md), which describes the machine, the method and the implementations.
+They are generated with [Benchmarks](../benchmarks.md), which describes the machine, the method and the implementations.
 Every figure is computed for each round, and the tables show the median of the rounds. Only errors are totals.
 
 | column | meaning |
@@ -101,7 +99,8 @@ pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
 
 /// Every row of every workload.
 pub(super) fn tables(results: &[Results<'_>]) -> String {
-    let mut text = TABLES.to_owned();
+    let mut text =
+        format!("# Benchmark tables\n\nThese tables measure {}.\n{TABLES}", *machine::COMMIT);
     for results in results {
         let (title, about) = (title(results.plan), about(results.plan.workload));
         let (rounds, table) = (results.plan.rounds, markdown(&table::of(results)));

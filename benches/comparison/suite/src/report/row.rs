@@ -112,11 +112,6 @@ pub(super) fn errors(results: &Results<'_>) -> Vec<String> {
     .collect()
 }
 
-/// The p99 of one round's waits, in microseconds. NaN if the round has failed.
-pub(super) fn p99_us(sample: &Sample) -> f64 {
-    Waits::new(&sample.waits_us).map_or(f64::NAN, |waits| waits.quantile(0.99))
-}
-
 /// Returns the median, the minimum and the maximum.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let values: Vec<f64> = values.collect();

@@ -9,64 +9,63 @@ use super::{
     Row,
     format::{Table, digits, markdown, rate, time},
     machine,
-    row::{errors, p99_us},
+    row::errors,
     targets::{Comparison, published},
 };
 use crate::{
     implementation::{
         Kind,
-        Strategy::{self, Combined, Fleet, LockFree, LockFreeGrouped, Locked, Transaction},
+        Strategy::{
+            self, Combined, Fleet, LockFree, LockFreeGrouped, LockFreeTransaction, Locked,
+            Transaction, TwoWrites,
+        },
     },
     run::{Measured, Results, Sample, median},
     workload::sale::{
-        BY_BUYERS, BY_PROCESSES, FOUR, LONE, MANAGERS, RUNTIMES, SIXTEEN, SIXTY_FOUR, SLOW, Setup,
+        BY_BUYERS, BY_PROCESSES, FOUR, LONE, RUNTIMES, SIXTEEN, SIXTY_FOUR, Setup, THREE_MEMBERS,
     },
 };
 
 const INTRODUCTION: &str = "\
 # A sale of one item on MongoDB
 
-Each purchase decrements the stock of one item and inserts an order. [`combine`](../combine.md) does this once for all buyers
-that wait in a process, and `fleet` does it once for the buyers of all processes.
-`cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 20 minutes. It needs `mongod`, which
+This page times the bodies of our examples, beside sales without a lock that have the same rule and durability. [`combine`](../combine.md)
+runs a body once for all buyers that wait in a process, and `fleet` once for the buyers of all processes.
+`cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 15 minutes. It needs `mongod`, which
 `scripts/set-up.sh` installs.
 ";
 
 const STRATEGIES: &str = "\
 | strategy | a purchase |
 |---|---|
-| *under the lock* | reads the stock, updates it and inserts the order. Its writes are not fenced. |
-| *combined* | runs the same body with `combine`. |
-| *fleet* | runs the same body with `combine` and `fleet`. |
-| *combined, fenced transaction* | makes the same three requests in a [fenced transaction](../fencing.md#transactions). Only this strategy loses no order if a process dies between its writes. Unlike `group_sale.rs`, it does not look for repeated buyers. |
-| *lock-free* | decrements the stock on the condition that a unit is left, and then inserts the order. |
-| *lock-free, grouped* | goes through a channel to one task in its process. That task takes the units of all waiting buyers with one update, and stores their orders with one `insert_many`. The processes do not wait for each other. |
+| *under the lock* | runs [`checkout.rs`](../../examples/checkout.rs): one unit for each buyer, at a price that depends on the stock, with the order in the item. |
+| *fleet* | runs [`hot_checkout.rs`](../../examples/hot_checkout.rs), which makes the same two fenced requests for a group. |
+| *combined* | runs that body without `fleet`. |
+| *lock-free* | has the same rule in one conditional update. Each process sends one at a time, or a lone process four, since they conflict with each other. |
+| *lock-free, grouped* | goes through a channel to one task in its process, which sends one such update for all waiting buyers. If that misses, as for the last units, it sends a pipeline update. |
+| *combined, fenced transaction* | runs [`group_sale.rs`](../../examples/group_sale.rs), which keeps the orders in a collection. |
+| *lock-free transaction* | runs that transaction in one task of each process, and repeats it after a write conflict. |
+| *two unsafe writes* | takes the units of a process's waiting buyers with one update, and then inserts their orders. **A crash in between loses those units**, and a retry buys a second one. |
 ";
 
 const RATIOS: &str = "\
-A *ratio* divides two medians, and a ratio above 1 means that the first strategy is faster. It compares the purchases a second,
-unless the case names the p99. *Rounds* is the range of the ratio within single rounds. The disk and the shared cores set the
+A *ratio* divides two medians, and a ratio above 1 means that the first strategy is faster. It compares the purchases a second.
+*Rounds* is the range of the ratio within single rounds. The disk and the shared cores set the
 absolute figures, so compare only within one run.
 ";
 
 const PROCESSES: &str = "\
-1,024 buyers are spread evenly over the processes, and each buys again as soon as it has its response.
+1,024 buyers are spread evenly over the processes. They arrive together, and each buys once.
 ";
 
-const ONE_PROCESS: &str = "\
+const DEPLOYMENTS: &str = "\
 The buyers are the same as above. In the first setup, each process has one manager and 16 single-threaded runtimes, like a server
-in actix-web. The lock-free update still has one task in each process. In the second setup, each manager has its own connections
-and its own task for the lock-free update, so it stands for a process without the cost of one.
-";
-
-const SLOW_SECTIONS: &str = "\
-3,000 buyers a second arrive at random times, however many are still waiting. Each section sleeps for 35 ms in addition to its
-requests, as if it called another service. The lock-free update sleeps once for each group too, but its processes sleep in
-parallel. These runs last four times as long as the others. Compare the waits here, since the arrivals limit the rate.
+in actix-web. The lock-free update still has one task in each process. In the second, MongoDB has three members on the same cores.
 ";
 
 const BUYERS: &str = "\
-A group needs buyers that wait at the same time. Here they are spread over four processes, and a lone buyer has one process.
+A group needs buyers that wait at the same time. Here an item has 256 buyers, of whom only so many wait at a time. They are spread
+over four processes, and a lone buyer has one process.
 ";
 
 const SIMULATED: &str = "\
@@ -79,16 +78,17 @@ ignore CPU time**, so they show only what the protocol costs. `cargo run --relea
 const METHOD: &str = "\
 ## Method
 
-- Every case runs once in each round, in rotating order, in fresh processes that have already connected. Afterwards, the stock and
-  the orders must match the confirmed purchases.
-- The time of a run includes the purchases that are in progress at its end. *Rounds* in a table of results is the range of the
+- Every case runs once in each round, in rotating order, in fresh processes that have already connected. Afterwards, the stock,
+  the orders and their prices must match the confirmed purchases.
+- A run sells one item after another, each with one unit for each buyer. An item's time lasts from its first call to its last result.
+- The attributes allow longer and more waits than those of the examples, so that no buyer is refused.
+- *Rounds* in a table of results is the range of the
   purchases a second, and *p50* and *p99* are the times of whole purchases.
 - *Group* is the mean number of buyers that one update of the stock serves.
 - *Body running* is the share of the time in which any process runs the body. No lock can exceed 100 %, so the rest is all that a faster
   lock could gain with groups of this size. The lock-free strategies have no such figure, since their updates overlap.
 - *CPU* is the CPU time of the processes, Redis and MongoDB together, as a share of all cores.
-- MongoDB is a replica set of one member with its default write concern, so each write or commit waits for the journal. Each
-  client has the driver's default pool of 10 connections.
+- MongoDB is a replica set with the write concern `majority`, and one member unless a row says otherwise. So each write or commit waits for the journal.
 ";
 
 /// From this share of all cores, the page says that they are saturated.
@@ -101,40 +101,26 @@ struct Target {
     setup: Setup,
     ours: Strategy,
     other: Strategy,
-    measure: Measure,
     /// The lowest ratio that meets the target. A comparison without one is only reported.
     ratio: Option<f64>,
 }
 
-#[derive(Clone, Copy)]
-enum Measure {
-    Rate,
-    P99,
-}
-
-#[rustfmt::skip]
-const TARGETS: [Target; 17] = {
-    use Measure::{P99, Rate};
-    [
-        Target { setup: FOUR, ours: Fleet, other: Combined, measure: Rate, ratio: Some(1.0) },
-        Target { setup: FOUR, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: None },
-        Target { setup: SIXTEEN, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(1.5) },
-        Target { setup: SIXTY_FOUR, ours: Fleet, other: Combined, measure: Rate, ratio: Some(8.0) },
-        Target { setup: SIXTY_FOUR, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(4.0) },
-        Target { setup: MANAGERS, ours: Fleet, other: Combined, measure: Rate, ratio: Some(8.0) },
-        Target { setup: MANAGERS, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(5.0) },
-        Target { setup: RUNTIMES, ours: Fleet, other: Combined, measure: Rate, ratio: None },
-        Target { setup: RUNTIMES, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: None },
-        Target { setup: SLOW, ours: Fleet, other: Combined, measure: P99, ratio: Some(10.0) },
-        Target { setup: SLOW, ours: Fleet, other: LockFreeGrouped, measure: P99, ratio: None },
-        Target { setup: LONE, ours: Fleet, other: Combined, measure: Rate, ratio: Some(0.8) },
-        Target { setup: LONE, ours: Combined, other: Locked, measure: Rate, ratio: Some(0.9) },
-        Target { setup: FOUR, ours: Locked, other: LockFree, measure: Rate, ratio: None },
-        Target { setup: FOUR, ours: Combined, other: LockFree, measure: Rate, ratio: Some(20.0) },
-        Target { setup: FOUR, ours: Combined, other: LockFree, measure: P99, ratio: Some(1.0) },
-        Target { setup: FOUR, ours: Transaction, other: LockFree, measure: Rate, ratio: Some(15.0) },
-    ]
-};
+const TARGETS: [Target; 14] = [
+    Target { setup: FOUR, ours: Fleet, other: LockFreeGrouped, ratio: None },
+    Target { setup: SIXTEEN, ours: Fleet, other: LockFreeGrouped, ratio: None },
+    Target { setup: SIXTY_FOUR, ours: Fleet, other: LockFreeGrouped, ratio: None },
+    Target { setup: THREE_MEMBERS, ours: Fleet, other: LockFreeGrouped, ratio: None },
+    Target { setup: FOUR, ours: Fleet, other: Combined, ratio: Some(1.0) },
+    Target { setup: SIXTY_FOUR, ours: Fleet, other: Combined, ratio: Some(8.0) },
+    Target { setup: RUNTIMES, ours: Fleet, other: Combined, ratio: None },
+    Target { setup: LONE, ours: Fleet, other: Combined, ratio: Some(0.8) },
+    Target { setup: LONE, ours: Combined, other: Locked, ratio: Some(0.9) },
+    Target { setup: FOUR, ours: Locked, other: LockFree, ratio: None },
+    Target { setup: FOUR, ours: Combined, other: LockFree, ratio: Some(20.0) },
+    Target { setup: FOUR, ours: Transaction, other: LockFreeTransaction, ratio: None },
+    Target { setup: SIXTEEN, ours: Transaction, other: LockFreeTransaction, ratio: None },
+    Target { setup: FOUR, ours: Transaction, other: TwoWrites, ratio: None },
+];
 
 /// Runs the simulated sale, which belongs to the main workspace.
 pub(super) fn simulated() -> io::Result<String> {
@@ -165,10 +151,9 @@ pub(super) fn page(results: &Results<'_>, simulated: &str) -> String {
         text += &format!("## Summary\n\n{}\n{RATIOS}\n", markdown(&published(targets)));
     }
     let processes = PROCESSES.to_owned() + &cpu_use(results).unwrap_or_default();
-    let sections: [(_, &str, &[Setup]); 4] = [
+    let sections: [(_, &str, &[Setup]); 3] = [
         ("More processes", &processes, &BY_PROCESSES),
-        ("Several runtimes or managers in a process", ONE_PROCESS, &[RUNTIMES, MANAGERS]),
-        ("Slow sections", SLOW_SECTIONS, &[SLOW]),
+        ("Other deployments", DEPLOYMENTS, &[RUNTIMES, THREE_MEMBERS]),
         ("Fewer buyers", BUYERS, &BY_BUYERS),
     ];
     for (heading, about, setups) in sections {
@@ -185,20 +170,25 @@ pub(super) fn page(results: &Results<'_>, simulated: &str) -> String {
 /// The README's table. `None` if the run lacks one of its figures.
 pub(super) fn headline(results: &Results<'_>) -> Option<String> {
     let mut text = format!(
-        "| purchases a second: one item in MongoDB, 1,024 buyers, {} shared cores | 4 processes | 64 processes |\n|---|--:|--:|\n",
+        "| purchases a second: one item in MongoDB, 1,024 buyers, {} shared cores | 4 processes | 16 | 64 |\n|---|--:|--:|--:|\n",
         machine::cores()
     );
 
     for (strategy, name) in [
-        (Locked, "a plain lock"),
-        (Combined, "a lock with `combine`"),
-        (Fleet, "a lock with `fleet`"),
+        (Locked, "`buy` above"),
+        (Combined, "with `combine`"),
+        (Fleet, "with `fleet`"),
         (LockFree, "no lock, one conditional update for each buyer"),
-        (LockFreeGrouped, "no lock, updates that you group yourself in each process"),
+        (LockFreeGrouped, "no lock, one update for the waiting buyers of each process"),
     ] {
         let figure =
             |setup| Some(rate(Row::new("sale", find(results, setup, strategy)?).figure_us));
-        text += &format!("| {name} | {} | {} |\n", figure(FOUR)?, figure(SIXTY_FOUR)?);
+        text += &format!(
+            "| {name} | {} | {} | {} |\n",
+            figure(FOUR)?,
+            figure(SIXTEEN)?,
+            figure(SIXTY_FOUR)?
+        );
     }
 
     let warning = disturbance(results);
@@ -260,7 +250,7 @@ fn percent(share: f64) -> String {
 }
 
 fn body_share(measured: &Measured) -> String {
-    if matches!(measured.case.kind, Kind::Sale(LockFree | LockFreeGrouped)) {
+    if matches!(measured.case.kind, Kind::Sale(strategy) if !strategy.takes_lock()) {
         return "-".to_owned();
     }
 
@@ -314,18 +304,15 @@ pub(super) fn targets(results: &Results<'_>) -> Option<Table> {
 
 impl Target {
     fn line(&self, results: &Results<'_>) -> Option<Vec<String>> {
-        let Self { setup, ours, other, measure, ratio } = *self;
-        let comparison = compare(results, setup, [ours, other], measure)?;
+        let Self { setup, ours, other, ratio } = *self;
+        let comparison = compare(results, setup, [ours, other])?;
         let has_errors = find(results, setup, ours)?.samples.iter().any(|sample| sample.errors > 0);
         let verdict = |ratio: f64| match comparison.ratio() >= ratio && !has_errors {
             true => format!("{ratio}, met"),
             false => format!("{ratio}, missed"),
         };
         Some(vec![
-            match measure {
-                Measure::Rate => setup.name.to_owned(),
-                Measure::P99 => format!("{}, p99", setup.name),
-            },
+            setup.name.to_owned(),
             format!("*{}* against *{}*", ours.name(), other.name()),
             digits(comparison.ratio()),
             comparison.range(),
@@ -338,17 +325,13 @@ fn find<'a>(results: &'a Results<'_>, setup: Setup, strategy: Strategy) -> Optio
     results.find(Kind::Sale(strategy), setup.name)
 }
 
-/// Both measures are times, so the other strategy's time is divided by ours.
+/// The figures are times, so the other strategy's time is divided by ours.
 fn compare(
     results: &Results<'_>,
     setup: Setup,
     [ours, other]: [Strategy; 2],
-    measure: Measure,
 ) -> Option<Comparison> {
-    let time = |sample: &Sample| match measure {
-        Measure::Rate => sample.figure_us,
-        Measure::P99 => p99_us(sample),
-    };
+    let time = |sample: &Sample| sample.figure_us;
     let times =
         |strategy| Some(Vec::from_iter(find(results, setup, strategy)?.samples.iter().map(time)));
     Comparison::new(&times(other)?, &times(ours)?)

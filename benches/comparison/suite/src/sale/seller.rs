@@ -1,4 +1,6 @@
-//! Implements the sale strategies. Each checks the stock, decrements it, and inserts an order.
+//! Sells one item in one process, with one of the strategies.
+//!
+//! The attributes differ from those of the examples only so that no buyer is refused.
 
 use std::{
     sync::{
@@ -8,253 +10,230 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{FenceError, LockManager, cache_lock};
-use mongodb::{
-    Collection, Database,
-    bson::{Document, doc},
-};
-use tokio::sync::{mpsc, oneshot};
+use cache_lock::{LockManager, cache_lock};
+use mongodb::Database;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use super::{
+    bodies::{self, Sale, Shop},
+    rivals,
+};
 use crate::{Error, clock, implementation::Strategy};
+
+/// The conditional updates that all processes send at once, but at least one for each. More would
+/// conflict with each other, and sell more slowly.
+const UPDATES_AT_ONCE: usize = 4;
+/// The default of `combine_at_most`.
+const LARGEST_GROUP: usize = 1000;
 
 /// A buyer, and the channel for its response.
 type Request = (u32, oneshot::Sender<Result<bool, String>>);
 
-/// Sells one item with one strategy.
-#[derive(Clone)]
 pub(super) struct Seller {
-    pub(super) locks: LockManager,
+    context: Arc<Context>,
+    updates: Semaphore,
+    requests: mpsc::UnboundedSender<Request>,
+}
+
+struct Context {
     strategy: Strategy,
+    locks: LockManager,
+    db: Database,
     shop: Shop,
     item: u32,
-    requests: mpsc::UnboundedSender<Request>,
+    groups: AtomicU64,
+    body_nanos: AtomicU64,
 }
 
 impl Seller {
     pub(super) fn new(
         strategy: Strategy,
-        locks: LockManager,
+        locks: &LockManager,
         db: &Database,
         item: u32,
-        delay: Duration,
-    ) -> Self {
-        let (items, orders) = (db.collection("items"), db.collection("orders"));
-        let shop =
-            Shop { items, orders, delay, groups: Arc::default(), body_nanos: Arc::default() };
+        processes: u32,
+    ) -> Arc<Self> {
+        let context = Arc::new(Context {
+            strategy,
+            locks: locks.clone(),
+            db: db.clone(),
+            shop: Shop { items: db.collection("items") },
+            item,
+            groups: AtomicU64::new(0),
+            body_nanos: AtomicU64::new(0),
+        });
+
         let (requests, queue) = mpsc::unbounded_channel();
-        if strategy == Strategy::LockFreeGrouped {
-            tokio::spawn(serve_groups(shop.clone(), item, queue));
-        }
-        Self { locks, strategy, shop, item, requests }
+        tokio::spawn(serve_groups(Arc::clone(&context), queue));
+
+        Arc::new(Self {
+            context,
+            updates: Semaphore::new(UPDATES_AT_ONCE.div_ceil(processes as usize)),
+            requests,
+        })
     }
 
-    /// Returns whether a unit was in stock.
+    /// Returns whether the buyer has a unit.
     pub(super) async fn sell(&self, buyer: u32) -> Result<bool, Error> {
-        self.locks.scope(self.sell_in_scope(buyer)).await
-    }
+        let context = Arc::clone(&self.context);
+        let item = context.item;
 
-    async fn sell_in_scope(&self, buyer: u32) -> Result<bool, Error> {
-        let (shop, item) = (&self.shop, self.item);
-        Ok(match self.strategy {
-            Strategy::LockFree => lock_free(shop, item, buyer).await?,
-            Strategy::Locked => locked(shop.clone(), item, vec![buyer]).await?[0],
-            Strategy::Combined => combined(shop.clone(), item, vec![buyer]).await?[0],
-            Strategy::Fleet => sell(shop.clone(), item, vec![buyer]).await?[0],
-            Strategy::Transaction => in_transaction(shop.clone(), item, vec![buyer]).await?[0],
-            Strategy::LockFreeGrouped => {
+        // The futures are boxed, so that no strategy pays for the size of another.
+        match context.strategy {
+            Strategy::Locked => Box::pin(locked(&context, item, buyer)).await,
+            Strategy::Combined => Ok(Box::pin(combined(context, item, vec![buyer])).await?[0]),
+            Strategy::Fleet => Ok(Box::pin(in_fleet(context, item, vec![buyer])).await?[0]),
+            Strategy::Transaction => {
+                let sales = Box::pin(in_transaction(context, item, vec![buyer])).await?;
+                Ok(matches!(sales[0], Sale::Bought | Sale::AlreadyBought))
+            }
+            Strategy::LockFree => {
+                let _permit = self.updates.acquire().await?;
+                let id = item.to_string();
+                Ok(Box::pin(context.timed(rivals::conditional_update(&context.db, &id, buyer)))
+                    .await?)
+            }
+            Strategy::LockFreeGrouped | Strategy::LockFreeTransaction | Strategy::TwoWrites => {
                 let (respond, response) = oneshot::channel();
                 self.requests.send((buyer, respond))?;
-                response.await??
+                Ok(response.await??)
             }
-        })
+        }
     }
 
     pub(super) fn time_in_bodies(&self) -> Duration {
-        Duration::from_nanos(self.shop.body_nanos.load(Ordering::Relaxed))
+        Duration::from_nanos(self.context.body_nanos.load(Ordering::Relaxed))
     }
 
-    /// The number of sections that this seller has run.
+    /// The number of bodies that this seller has run.
     pub(super) fn groups(&self) -> u64 {
-        self.shop.groups.load(Ordering::Relaxed)
+        self.context.groups.load(Ordering::Relaxed)
     }
 }
 
-#[derive(Clone)]
-struct Shop {
-    items: Collection<Document>,
-    orders: Collection<Document>,
-    delay: Duration,
-    groups: Arc<AtomicU64>,
-    body_nanos: Arc<AtomicU64>,
-}
+impl Context {
+    async fn timed<T>(&self, body: impl Future<Output = T>) -> T {
+        let started = clock::now();
+        let value = body.await;
 
-/// Adds the time of a body to the total when it is dropped.
-struct BodyTimer<'a> {
-    total: &'a AtomicU64,
-    started: u64,
-}
-
-impl Drop for BodyTimer<'_> {
-    fn drop(&mut self) {
-        self.total.fetch_add(clock::now() - self.started, Ordering::Relaxed);
-    }
-}
-
-impl Shop {
-    /// Counts a section, and spends its additional time.
-    async fn begin_section(&self) -> BodyTimer<'_> {
-        let timer = BodyTimer { total: &self.body_nanos, started: clock::now() };
         self.groups.fetch_add(1, Ordering::Relaxed);
+        self.body_nanos.fetch_add(clock::now() - started, Ordering::Relaxed);
+        value
+    }
 
-        // Even a sleep of zero would wait for the timer's next tick.
-        if !self.delay.is_zero() {
-            tokio::time::sleep(self.delay).await;
+    async fn sell_without_lock(&self, buyers: &[u32]) -> mongodb::error::Result<Vec<bool>> {
+        match self.strategy {
+            Strategy::LockFreeTransaction => rivals::transaction(&self.db, self.item, buyers).await,
+            Strategy::TwoWrites => rivals::two_writes(&self.db, self.item, buyers).await,
+            _ => rivals::grouped_update(&self.db, &self.item.to_string(), buyers).await,
         }
-        timer
     }
 }
 
-/// Returns the buyers for whom the item has enough stock.
-fn served(item: Option<Document>, buyers: &[u32]) -> &[u32] {
-    let stock = item.and_then(|item| usize::try_from(item.get_i64("stock").ok()?).ok());
-    &buyers[..buyers.len().min(stock.unwrap_or(0))]
+#[cache_lock(prefix = "stock", key = "{item}", timeout = "2m", bind = lock, with = context.locks)]
+async fn locked(context: &Context, item: u32, buyer: u32) -> Result<bool, Error> {
+    context.timed(bodies::checkout(lock, &context.shop, &item.to_string(), buyer)).await
 }
 
-fn decrement(served: &[u32]) -> Document {
-    doc! { "$inc": { "stock": -(served.len() as i64) } }
-}
-
-fn order(item: u32, buyer: u32) -> Document {
-    doc! { "item": item, "buyer": buyer }
-}
-
-fn orders(item: u32, served: &[u32]) -> impl Iterator<Item = Document> {
-    served.iter().map(move |&buyer| order(item, buyer))
-}
-
-fn results(served: &[u32], buyers: &[u32]) -> Vec<bool> {
-    (0..buyers.len()).map(|position| position < served.len()).collect()
-}
-
-async fn lock_free(shop: &Shop, item: u32, buyer: u32) -> Result<bool, Error> {
-    let _timer = shop.begin_section().await;
-    let available = doc! { "_id": item, "stock": { "$gte": 1 } };
-    let is_sold = shop.items.update_one(available, decrement(&[buyer])).await?.matched_count == 1;
-    if is_sold {
-        shop.orders.insert_one(order(item, buyer)).await?;
-    }
-    Ok(is_sold)
-}
-
-#[cache_lock(prefix = "sale", key = "{item}", timeout = "60s")]
-async fn locked(shop: Shop, item: u32, buyers: Vec<u32>) -> Result<Vec<bool>, Error> {
-    read_then_write(&shop, item, &buyers).await
-}
-
-#[cache_lock(prefix = "sale", key = "{item}", timeout = "60s", combine = buyers)]
+#[cache_lock(
+    prefix = "stock", key = "{item}", timeout = "2m", max_hold = "15s", max_waiters = 1024,
+    bind = lock, with = context.locks, combine = buyers
+)]
 async fn combined(
-    #[lock_shared] shop: Shop,
+    #[lock_shared] context: Arc<Context>,
     item: u32,
     buyers: Vec<u32>,
 ) -> Result<Vec<bool>, Error> {
-    read_then_write(&shop, item, &buyers).await
+    context.timed(bodies::hot_checkout(lock, context.shop.clone(), item.to_string(), buyers)).await
 }
 
-#[cache_lock(prefix = "sale", key = "{item}", timeout = "60s", combine = buyers, fleet = "sell-v1")]
-async fn sell(#[lock_shared] shop: Shop, item: u32, buyers: Vec<u32>) -> Result<Vec<bool>, Error> {
-    read_then_write(&shop, item, &buyers).await
+#[cache_lock(
+    prefix = "stock", key = "{item}", timeout = "20s", max_hold = "15s", max_waiters = 1024,
+    bind = lock, with = context.locks, combine = buyers, fleet = "buy-v1"
+)]
+async fn in_fleet(
+    #[lock_shared] context: Arc<Context>,
+    item: u32,
+    buyers: Vec<u32>,
+) -> Result<Vec<bool>, Error> {
+    context.timed(bodies::hot_checkout(lock, context.shop.clone(), item.to_string(), buyers)).await
 }
 
-async fn read_then_write(shop: &Shop, item: u32, buyers: &[u32]) -> Result<Vec<bool>, Error> {
-    let _timer = shop.begin_section().await;
-    let served = served(shop.items.find_one(doc! { "_id": item }).await?, buyers);
-    if !served.is_empty() {
-        shop.items.update_one(doc! { "_id": item }, decrement(served)).await?;
-        shop.orders.insert_many(orders(item, served)).await?;
-    }
-    Ok(results(served, buyers))
-}
-
-#[cache_lock(prefix = "sale", key = "{item}", timeout = "60s", bind = lock, combine = buyers)]
+#[cache_lock(
+    prefix = "stock", key = "{item}", timeout = "2m",
+    bind = lock, with = context.locks, combine = buyers, on_drop = "finish"
+)]
 async fn in_transaction(
-    #[lock_shared] shop: Shop,
+    #[lock_shared] context: Arc<Context>,
     item: u32,
     buyers: Vec<u32>,
-) -> Result<Vec<bool>, Error> {
-    let _timer = shop.begin_section().await;
-    let mut session = shop.items.client().start_session().await?;
-    let context = (lock.fenced(&shop.items), &shop, buyers);
-    let sale = session.start_transaction().and_run(context, |session, (items, shop, buyers)| {
-        Box::pin(async move {
-            let mut items = items.session(session);
-            let served = served(items.find_for_update(doc! { "_id": item }).await?, buyers);
-            if !served.is_empty() {
-                items.update_one(doc! { "_id": item }, decrement(served)).await?;
-                shop.orders.insert_many(orders(item, served)).session(session).await?;
-            }
-            Ok(results(served, buyers))
-        })
-    });
-    Ok(sale.await.map_err(FenceError::from)?)
+) -> Result<Vec<Sale>, Error> {
+    context.timed(bodies::group_sale(lock, context.db.clone(), item, buyers)).await
 }
 
-async fn serve_groups(shop: Shop, item: u32, mut queue: mpsc::UnboundedReceiver<Request>) {
+/// Groups the waiting buyers of a process without a lock.
+async fn serve_groups(context: Arc<Context>, mut queue: mpsc::UnboundedReceiver<Request>) {
     let mut group = Vec::new();
-    // `combine` also limits a group to 1,000 callers.
-    while queue.recv_many(&mut group, 1000).await > 0 {
+
+    while queue.recv_many(&mut group, LARGEST_GROUP).await > 0 {
         let (buyers, responses): (Vec<_>, Vec<_>) = group.drain(..).unzip();
-        let sold = lock_free_group(&shop, item, &buyers).await.map_err(|error| error.to_string());
+        let sold = context.timed(context.sell_without_lock(&buyers)).await;
+
         for (position, respond) in responses.into_iter().enumerate() {
-            let _ = respond.send(sold.clone().map(|sold| position < sold));
+            let _ =
+                respond.send(sold.as_ref().map(|sold| sold[position]).map_err(ToString::to_string));
         }
     }
-}
-
-/// Takes as many units as are available in one update, and returns their count.
-async fn lock_free_group(shop: &Shop, item: u32, buyers: &[u32]) -> Result<usize, Error> {
-    let _timer = shop.begin_section().await;
-    let rest = doc! { "$max": [0_i64, { "$subtract": ["$stock", buyers.len() as i64] }] };
-    let take = vec![doc! { "$set": { "stock": rest } }];
-    let served = served(shop.items.find_one_and_update(doc! { "_id": item }, take).await?, buyers);
-    if !served.is_empty() {
-        shop.orders.insert_many(orders(item, served)).await?;
-    }
-    Ok(served.len())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use test_support::{RedisServer, leave_out};
     use tokio::task::JoinSet;
 
-    use super::{Duration, LockManager, Seller, Strategy};
-    use crate::{
-        Error,
-        sale::{ITEM, Stock},
-    };
+    use super::{LockManager, Seller, Strategy};
+    use crate::{Error, sale::Stock};
 
-    /// The benchmark's stock never runs out, so only this test shows that each strategy checks it.
+    /// In the benchmark, each buyer buys once and gets a unit. So only this test shows that each
+    /// strategy checks the stock and recognises a buyer.
     #[tokio::test(flavor = "multi_thread")]
     async fn each_strategy_sells_exactly_the_stock() -> Result<(), Error> {
-        let Some(mut stock) = Stock::start().await? else {
+        let Some(stock) = Stock::start().await? else {
             leave_out("the sale needs mongod");
             return Ok(());
         };
-        stock.units = 30;
         let redis = RedisServer::start();
+
         for strategy in Strategy::ALL {
-            stock.refill().await?;
+            stock.refill(strategy, 30).await?;
             let mut sellers = Vec::new();
-            for _ in 0..2 {
+            for _ in 0..3 {
                 let locks = LockManager::connect(&redis.url()).await?;
-                sellers.push(Seller::new(strategy, locks, &stock.db, ITEM, Duration::ZERO));
+                sellers.push(Seller::new(strategy, &locks, &stock.db, 0, 3));
             }
-            let buy = |(buyer, seller): (_, Seller)| async move { seller.sell(buyer).await };
-            let buyers: JoinSet<_> = (0..100).zip(sellers.into_iter().cycle()).map(buy).collect();
-            let sold: Vec<_> = buyers.join_all().await.into_iter().collect::<Result<_, _>>()?;
-            assert_eq!(sold.iter().filter(|sold| **sold).count(), 30, "{strategy:?}");
-            stock.audit(30).await?;
-            stock.audit(29).await.expect_err("one order has no buyer");
+
+            let clicks_of_each = if strategy == Strategy::TwoWrites { 1 } else { 4 };
+            let mut served = Vec::new();
+            for clicks in [0..10, 10..200] {
+                let mut running = JoinSet::new();
+                for (click, seller) in clicks.zip(sellers.iter().cloned().cycle()) {
+                    let buyer = click / clicks_of_each;
+                    running.spawn(async move {
+                        seller.sell(buyer).await.map(|has_unit| has_unit.then_some(buyer))
+                    });
+                }
+
+                for buyer in running.join_all().await {
+                    served.extend(buyer?);
+                }
+            }
+
+            assert_eq!(served.len(), 30 * clicks_of_each as usize, "{strategy:?}");
+            assert_eq!(BTreeSet::from_iter(served).len(), 30, "{strategy:?}");
+            stock.audit(strategy, 0, 30).await?;
+            stock.audit(strategy, 0, 29).await.expect_err("one order has no buyer");
         }
         Ok(())
     }

@@ -1,65 +1,134 @@
-//! The sale's MongoDB server: it is refilled before each run, and audited afterwards.
+//! The sale's MongoDB servers: they are refilled before each run, and audited afterwards.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use mongodb::{
     Client, Database,
-    bson::{Document, doc},
+    bson::{Bson, Document, doc},
 };
+use serde::Deserialize;
 use test_support::MongoServer;
 
-use super::{DATABASE, ITEM, WARM_UP_ITEM};
-use crate::Error;
+use super::{DATABASE, ITEMS};
+use crate::{Error, implementation::Strategy};
 
-/// A private replica set of one member, with its default write concern.
+/// A private replica set with its default write concern, which is `majority`.
 pub(crate) struct Stock {
     pub(super) db: Database,
-    /// The stock of each item at the start of a run.
-    pub(super) units: i64,
-    server: MongoServer,
+    uri: String,
+    /// Each member, and its own database `admin`.
+    members: Vec<(MongoServer, Database)>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    stock: i32,
+    orders: Vec<Order>,
+}
+
+#[derive(Deserialize)]
+struct Order {
+    buyer: u32,
+    price: i64,
 }
 
 impl Stock {
-    /// Starts the server. Returns `None` if the machine has no `mongod`.
+    /// Starts one member. Returns `None` if the machine has no `mongod`.
     pub(crate) async fn start() -> Result<Option<Self>, Error> {
         let Some(server) = MongoServer::replica_set() else { return Ok(None) };
-        let db = Client::with_uri_str(server.uri()).await?.database(DATABASE);
-        Ok(Some(Self { db, units: 1_000_000_000, server }))
+        Self::on(vec![server]).await.map(Some)
+    }
+
+    pub(crate) async fn three_members() -> Result<Self, Error> {
+        let servers = [(); 3].map(|()| MongoServer::with(&["--replSet", "sale"]));
+        let listed =
+            (0..).zip(&servers).map(|(id, server)| doc! { "_id": id, "host": host(server) });
+        let config = doc! { "_id": "sale", "members": Vec::from_iter(listed) };
+
+        let stock = Self::on(servers.into()).await?;
+        stock.members[0].1.run_command(doc! { "replSetInitiate": config }).await?;
+        Ok(stock)
+    }
+
+    async fn on(servers: Vec<MongoServer>) -> Result<Self, Error> {
+        let uri = format!("mongodb://{}", Vec::from_iter(servers.iter().map(host)).join(","));
+        let db = Client::with_uri_str(&uri).await?.database(DATABASE);
+
+        let mut members = Vec::new();
+        for server in servers {
+            let direct =
+                Client::with_uri_str(format!("{}/?directConnection=true", server.uri())).await?;
+            members.push((server, direct.database("admin")));
+        }
+
+        Ok(Self { db, uri, members })
     }
 
     pub(crate) fn uri(&self) -> &str {
-        self.server.uri()
+        &self.uri
     }
 
     pub(crate) async fn version(&self) -> Result<String, Error> {
         Ok(self.db.run_command(doc! { "buildInfo": 1 }).await?.get_str("version")?.to_owned())
     }
 
-    /// The CPU time that the server has used so far.
+    /// The CPU time that all members have used so far.
     pub(crate) async fn cpu(&self) -> Result<Duration, Error> {
-        let status = self.db.run_command(doc! { "serverStatus": 1 }).await?;
-        let usage = status.get_document("extra_info")?;
-        let microseconds = usage.get_i64("user_time_us")? + usage.get_i64("system_time_us")?;
+        let mut microseconds = 0;
+        for (_, admin) in &self.members {
+            let status = admin.run_command(doc! { "serverStatus": 1 }).await?;
+            let usage = status.get_document("extra_info")?;
+            microseconds += usage.get_i64("user_time_us")? + usage.get_i64("system_time_us")?;
+        }
+
         Ok(Duration::from_micros(microseconds.try_into()?))
     }
 
-    pub(crate) async fn refill(&self) -> Result<(), Error> {
+    pub(crate) async fn refill(&self, strategy: Strategy, units: u32) -> Result<(), Error> {
         self.db.drop().await?;
         self.db.create_collection("orders").await?;
-        let items = [WARM_UP_ITEM, ITEM].map(|item| doc! { "_id": item, "stock": self.units });
+
+        let items =
+            (0..ITEMS).map(|item| doc! { "_id": id(strategy, item), "stock": units, "orders": [] });
         self.db.collection::<Document>("items").insert_many(items).await?;
         Ok(())
     }
 
-    /// Fails unless each confirmed purchase has taken one unit and left one order.
-    pub(crate) async fn audit(&self, purchases: u64) -> Result<(), Error> {
-        let item = self.db.collection::<Document>("items").find_one(doc! { "_id": ITEM }).await?;
-        let taken = self.units - item.ok_or("the item is gone")?.get_i64("stock")?;
-        let orders = self.db.collection::<Document>("orders");
-        let orders = orders.count_documents(doc! { "item": ITEM }).await?;
-        if u64::try_from(taken) == Ok(purchases) && orders == purchases {
-            return Ok(());
+    /// Fails unless an item is sold out, with one order for each unit, and at the right prices.
+    pub(crate) async fn audit(
+        &self,
+        strategy: Strategy,
+        item: u32,
+        units: u32,
+    ) -> Result<(), Error> {
+        let found =
+            self.db.collection("items").find_one(doc! { "_id": id(strategy, item) }).await?;
+        let Item { stock, orders } = found.ok_or("the item is gone")?;
+
+        let buyers = if strategy.has_orders_in_item() {
+            orders.iter().map(|order| order.buyer).collect::<HashSet<_>>().len() as u64
+        } else {
+            self.db.collection::<Document>("orders").count_documents(doc! { "item": item }).await?
+        };
+        if stock != 0 || buyers != u64::from(units) {
+            return Err(
+                format!("of {units} units, {stock} are left and {buyers} have an order").into()
+            );
         }
-        Err(format!("{purchases} purchases took {taken} units and left {orders} orders").into())
+
+        let price = |left| if left > 10 { 45_000 } else { 50_000 };
+        if (1..).zip(orders.iter().rev()).any(|(left, order)| order.price != price(left)) {
+            return Err("an order has the wrong price".into());
+        }
+        Ok(())
     }
+}
+
+fn host(server: &MongoServer) -> String {
+    format!("127.0.0.1:{}", server.port())
+}
+
+/// The examples differ in the type of their IDs.
+fn id(strategy: Strategy, item: u32) -> Bson {
+    if strategy.has_orders_in_item() { item.to_string().into() } else { item.into() }
 }

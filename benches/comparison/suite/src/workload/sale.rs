@@ -9,7 +9,7 @@ use crate::{
         Kind,
         Strategy::{self, Combined, Fleet, LockFree, LockFreeGrouped, Locked},
     },
-    sale::{Layout, Load, Part},
+    sale::{Layout, Part},
     task::Task,
     worker::Flavour,
 };
@@ -21,41 +21,48 @@ pub(crate) struct Setup {
     pub(crate) name: &'static str,
     processes: u32,
     layout: Layout,
-    /// The buyers of all processes. `None` is the case with arrivals and slow sections.
-    buyers: Option<u32>,
+    /// The buyers of each item, in all processes.
+    buyers: u32,
+    /// How many of them wait at the same time.
+    at_once: u32,
     strategies: &'static [Strategy],
 }
 
-const GROUPED: &[Strategy] = &[Fleet, Combined, LockFreeGrouped];
-const UNFENCED: &[Strategy] = &[Fleet, Combined, LockFreeGrouped, LockFree, Locked];
+/// The strategies with the rule of `checkout.rs`.
+const CHECKOUT: &[Strategy] = &[Fleet, Combined, LockFreeGrouped, LockFree, Locked];
 
-/// 1,024 buyers in this many processes.
+/// 1,024 buyers at once in this many processes.
 const fn crowd(name: &'static str, processes: u32) -> Setup {
-    Setup { name, processes, layout: Layout::Managers(1), buyers: Some(1024), strategies: UNFENCED }
+    Setup {
+        name,
+        processes,
+        layout: Layout::Plain,
+        buyers: 1024,
+        at_once: 1024,
+        strategies: CHECKOUT,
+    }
 }
 
-/// This many buyers in at most four processes.
-const fn few(name: &'static str, buyers: u32) -> Setup {
-    Setup { buyers: Some(buyers), ..crowd(name, if buyers < 4 { buyers } else { 4 }) }
+/// This many buyers at once in at most four processes.
+const fn few(name: &'static str, at_once: u32) -> Setup {
+    Setup { buyers: 256, at_once, ..crowd(name, if at_once < 4 { at_once } else { 4 }) }
 }
 
 pub(crate) const FOUR: Setup = Setup { strategies: &Strategy::ALL, ..crowd("4 processes", 4) };
-pub(crate) const SIXTEEN: Setup = crowd("16 processes", 16);
+pub(crate) const SIXTEEN: Setup = Setup { strategies: &Strategy::ALL, ..crowd("16 processes", 16) };
 pub(crate) const SIXTY_FOUR: Setup = crowd("64 processes", 64);
 pub(crate) const BY_PROCESSES: [Setup; 4] = [crowd("1 process", 1), FOUR, SIXTEEN, SIXTY_FOUR];
 
 pub(crate) const RUNTIMES: Setup = Setup {
     layout: Layout::Runtimes(16),
-    strategies: GROUPED,
+    strategies: &[Fleet, Combined, LockFreeGrouped],
     ..crowd("4 processes with 16 runtimes each", 4)
 };
-pub(crate) const MANAGERS: Setup = Setup {
-    layout: Layout::Managers(64),
-    strategies: GROUPED,
-    ..crowd("64 managers in one process", 1)
+pub(crate) const THREE_MEMBERS: Setup = Setup {
+    layout: Layout::ThreeMembers,
+    strategies: &[Fleet, LockFreeGrouped],
+    ..crowd("4 processes, three members", 4)
 };
-pub(crate) const SLOW: Setup =
-    Setup { buyers: None, strategies: GROUPED, ..crowd("64 processes, slow sections", 64) };
 
 pub(crate) const LONE: Setup = few("1 buyer", 1);
 pub(crate) const BY_BUYERS: [Setup; 4] =
@@ -63,24 +70,17 @@ pub(crate) const BY_BUYERS: [Setup; 4] =
 
 impl Setup {
     fn case(self, strategy: Strategy, duration: Duration) -> Case {
-        let Self { name, processes, layout, buyers, .. } = self;
-        let part = match buyers {
-            Some(buyers) => {
-                let load = Load::Buyers(buyers / processes);
-                Part { load, layout, delay: Duration::ZERO, duration }
-            }
-            None => {
-                let load = Load::Arrivals { per_second: 3000.0 / f64::from(processes) };
-                // With `combine`, each process has a turn about every 3 s, and the run needs
-                // several.
-                Part { load, layout, delay: Duration::from_millis(35), duration: duration * 4 }
-            }
-        };
+        let Self { name, processes, layout, .. } = self;
+        let buyers = self.buyers / processes;
+        let at_once = self.at_once / processes;
+        let task =
+            |process| Task::Sell(Part { process, processes, buyers, at_once, layout, duration });
+
         Case {
             kind: Kind::Sale(strategy),
             variant: name.to_owned(),
             flavour: Flavour::MultiThread,
-            tasks: vec![Task::Sell(part); processes as usize],
+            tasks: (0..processes).map(task).collect(),
             server: 0,
             latency: Duration::ZERO,
             figure: Figure::Cycle,
@@ -92,14 +92,14 @@ pub(super) fn sale(options: &Options) -> Plan {
     let (setups, milliseconds, rounds) = if options.quick {
         (vec![FOUR], 300, 1)
     } else {
-        ([&BY_PROCESSES[..], &[RUNTIMES, MANAGERS, SLOW], &BY_BUYERS].concat(), 2000, 5)
+        ([&BY_PROCESSES[..], &[RUNTIMES, THREE_MEMBERS], &BY_BUYERS].concat(), 2000, 5)
     };
     let duration = Duration::from_millis(milliseconds);
     let cases = |setup: Setup| setup.strategies.iter().map(move |&each| setup.case(each, duration));
     Plan {
         workload: Workload::Sale,
         rounds: options.rounds.unwrap_or(rounds),
-        size: format!("runs of {} s", duration.as_secs_f64()),
+        size: format!("runs of at least {} s", duration.as_secs_f64()),
         servers: vec![0],
         cases: setups.into_iter().flat_map(cases).collect(),
     }
