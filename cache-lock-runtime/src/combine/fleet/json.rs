@@ -27,7 +27,11 @@ const LONGEST_REASON: usize = 500;
 /// Returns one line, or the reason why the value would not arrive unchanged.
 pub(super) fn encode<T: Json>(value: &T) -> Result<String, String> {
     // Only a `RawValue` can contain a line break.
-    let line = serde_json::to_string(value).map_err(text)?.replace('\n', " ");
+    let mut line = serde_json::to_string(value).map_err(text)?;
+    if line.contains('\n') {
+        line = line.replace('\n', " ");
+    }
+
     let read: T = serde_json::from_slice(line.as_bytes()).map_err(text)?;
 
     if fingerprint(&read).map_err(text)? != fingerprint(value).map_err(text)? {
