@@ -98,7 +98,7 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 42] = [
+const CASES: [Case; 43] = [
     (&["eviction"], || {
         replying(
             "INFO",

@@ -8,7 +8,7 @@ trait Limited {
 
 impl Limited for u8 {}
 
-#[cache_lock(prefix = "stock", max_waiters = 1)]
+#[cache_lock(prefix = "stock", max_waiters = 1, on_lost = "finish")]
 fn literal() -> Result<u8, LockError> {
     Ok(1)
 }
@@ -18,7 +18,7 @@ async fn constant() -> Result<u8, LockError> {
     Ok(2)
 }
 
-#[cache_lock(prefix = "stock", max_waiters = T::LIMIT)]
+#[cache_lock(prefix = "stock", key = "", max_waiters = T::LIMIT)]
 async fn generic<T: Limited>(value: T) -> Result<T, LockError> {
     Ok(value)
 }
