@@ -1,4 +1,4 @@
-//! Counts the bodies that are dropped right after a long wait, which is the sign of an overload.
+//! Counts the calls that are dropped right after a long wait, which is the sign of an overload.
 
 use std::{collections::VecDeque, time::Duration};
 

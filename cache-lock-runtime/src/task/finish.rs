@@ -63,6 +63,10 @@ struct Caller<R: Send + 'static> {
 impl<R: Send> Receiver for Caller<R> {
     type Output = R;
 
+    fn has_oldest_left(&self) -> bool {
+        self.slot.as_ref().is_some_and(|slot| Arc::strong_count(slot) == 1)
+    }
+
     fn deliver(&mut self, outcome: Outcome<R>) {
         let reason = match &outcome {
             Outcome::Returned(value) => (self.error_of)(value),

@@ -35,12 +35,19 @@ const MEASURED: Duration = ms(6000);
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Plain,
+    Finish,
     Combine,
     Fleet,
 }
 
 #[cache_lock(prefix = "hot", options = options)]
 async fn plain(options: LockOptions) -> Result<(), LockError> {
+    sleep(BODY).await;
+    Ok(())
+}
+
+#[cache_lock(prefix = "hot", options = options, on_drop = "finish")]
+async fn finished(options: LockOptions) -> Result<(), LockError> {
     sleep(BODY).await;
     Ok(())
 }
@@ -67,13 +74,14 @@ impl Kind {
     async fn call(self, locks: LockManager, options: LockOptions) -> Result<(), LockError> {
         match self {
             Self::Plain => locks.scope(plain(options)).await,
+            Self::Finish => locks.scope(finished(options)).await,
             Self::Combine => locks.scope(combined(options, vec![1])).await.map(drop),
             Self::Fleet => locks.scope(in_fleet(options, vec![1])).await.map(drop),
         }
     }
 
     fn time_for_each_call(self) -> Duration {
-        if self == Self::Plain { BODY } else { BODY / 10 }
+        if matches!(self, Self::Plain | Self::Finish) { BODY } else { BODY / 10 }
     }
 }
 
@@ -149,12 +157,12 @@ async fn limit_keeps_the_capacity(store: TestStore) {
 }
 
 async fn without_a_limit_few_are_served_and_the_log_says_why(store: TestStore) {
-    for kind in [Kind::Plain, Kind::Combine] {
+    for kind in [Kind::Plain, Kind::Finish, Kind::Combine, Kind::Fleet] {
         let log = Log::record();
         let report = overload(&store, kind, 1, OPTIONS).await;
 
         assert!(report.served < 0.2);
-        assert!(has_warned(&log));
+        assert!(has_warned(&log), "{kind:?}");
     }
 }
 
