@@ -1,4 +1,5 @@
-//! Expansions that trybuild cannot check, since rustc removes the function without `--test`.
+//! Expansions that trybuild cannot check, since rustc removes the function without `--test`, or
+//! since they have too many shapes.
 
 use quote::quote;
 
@@ -43,4 +44,34 @@ fn guard_keeps_its_type_when_the_attribute_has_an_error() {
         }
     );
     assert_eq!(guard_of(boxed).as_deref(), Some("LockGuard"));
+}
+
+#[test]
+fn main_gets_a_warning_only_for_the_install_of_a_manager() {
+    let warns = |body: &str| {
+        let item = format!("async fn main() -> Done {{ {body} Ok(()) }}").parse().expect("tokens");
+        let expanded = cache_lock_at(quote!(prefix = "job"), item, quote!(::cache_lock));
+        expanded.to_string().contains("can install a manager")
+    };
+
+    for body in [
+        "LockManager::in_memory().install()?;",
+        "cache_lock::LockManager::builder().connect_lazy(url)?.install().unwrap();",
+        "let locks = LockManager::connect(url).await?; if is_on { locks.install()?; }",
+        "let builder = LockManager::builder(); let locks: _ = builder.connect(url).await?; locks.install()?;",
+        "LockManager::install(&locks)?;",
+    ] {
+        assert!(warns(body), "{body}");
+    }
+
+    for body in [
+        "color_eyre::install()?;",
+        "install(package).await?;",
+        "PrometheusBuilder::new().install()?;",
+        "let locks = LockManager::in_memory(); let package = Package::new(&locks); package.install()?;",
+        "let next = LockManager::in_memory(); let next = Package::new(); next.install()?;",
+        r#"let install = true; println!("run `npm install`");"#,
+    ] {
+        assert!(!warns(body), "{body}");
+    }
 }
