@@ -2,9 +2,9 @@
 
 #[cfg(test)]
 mod tests;
+mod unordered;
 
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
 
 use crate::util::fingerprint::{fingerprint, why_changed};
 
@@ -49,8 +49,7 @@ pub(super) fn decode_whole<T: Json>(line: &[u8]) -> Option<T> {
     let again = serde_json::to_vec(&value).ok()?;
 
     // A map or a set may have another order now.
-    let unordered = |json| fingerprint(&serde_json::from_slice::<Value>(json).ok()?).ok();
-    let is_whole = again == line || unordered(&again)? == unordered(line)?;
+    let is_whole = again == line || unordered::hash(&again) == unordered::hash(line);
 
     is_whole.then_some(value)
 }
