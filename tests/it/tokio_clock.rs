@@ -1,17 +1,19 @@
 //! `use_tokio_clock`, as a user's tests call it.
 
-use std::time::Duration;
+use std::{thread, time::Duration};
 
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, MemoryStore,
     testing::use_tokio_clock,
 };
-use test_support::RedisServer;
+use test_support::{RedisServer, wait_until};
 use tokio::{
     runtime::{Builder, Handle},
     task::spawn_blocking,
     time::{Instant, sleep},
 };
+
+use crate::common::poll::assert_pending;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -131,4 +133,28 @@ fn thread_without_runtime_is_refused() {
 fn runtime_without_timers_is_refused() {
     let runtime = Builder::new_current_thread().build().expect("a runtime");
     let _clock = runtime.block_on(async { use_tokio_clock() });
+}
+
+/// A test's tasks are dropped after its clock guard, so they see the clock step back.
+#[test]
+fn holder_and_waiter_may_outlive_the_clock() {
+    let test = async || {
+        let clock = use_tokio_clock();
+        let locks = LockManager::in_memory();
+        sleep(HOUR).await;
+
+        let held = locks.lock("report").await.expect("it is free");
+        let longer = LockOptions::new().expire(HOUR / 60);
+        let mut waiter = Box::pin(locks.acquire("report", &longer));
+        assert_pending(&mut waiter);
+
+        drop(clock);
+        drop(held);
+    };
+
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+    let thread = thread::spawn(move || runtime.expect("a runtime").block_on(test()));
+
+    wait_until("it has ended", || thread.is_finished());
+    thread.join().expect("no panic");
 }
