@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, ReleaseOutcome};
-use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, leave_out, wait_until};
 use tokio::time::Instant;
 
 use crate::common::{
@@ -217,6 +217,28 @@ async fn database_by_number_needs_right_to_select() {
     let (message, kind) = connect_error(&url("other")).await;
     assert!(message.contains("'select'") && message.contains("`+select`"), "{message}");
     assert_eq!(kind, BackendErrorKind::Denied, "{message}");
+}
+
+#[tokio::test]
+async fn denied_database_is_named_with_its_rule() {
+    let server = RedisServer::builder().user("app", "word", &format!("{RULES} +select")).start();
+    if server.command(&["ACL", "SETUSER", "app", "db=2"]).is_err() {
+        return leave_out("only Valkey 9.1 has ACL rules for databases");
+    }
+    let url = |database| format!("{}{database}", server.url_of_user("app"));
+
+    // Database 0 needs no `SELECT`, so only a lock finds that it is denied.
+    let locks = LockManager::connect(&url(0)).await.expect("the user is let in");
+    let of_lock = cycle(&locks).await.expect_err("it is denied").to_string();
+    for message in [of_lock, connect_error(&url(1)).await.0] {
+        assert!(message.contains("`db=0,1`") && !message.contains("+select"), "{message}");
+    }
+
+    server.cli(&["ACL", "SETUSER", "app", "db=0,1"]);
+    for database in [0, 1] {
+        let locks = LockManager::connect(&url(database)).await.expect("it is allowed");
+        cycle(&locks).await.expect("the rules suffice");
+    }
 }
 
 #[tokio::test]

@@ -27,7 +27,8 @@ pub(super) struct Lacks {
 }
 
 impl Lacks {
-    /// Tries the commands that every lock needs. Fails if the user may not access the keys.
+    /// Tries the commands that every lock needs. Fails if the user may not access the keys or their
+    /// database.
     pub(super) async fn try_locking(
         &mut self,
         node: &ServerHandle,
@@ -100,7 +101,9 @@ impl Lacks {
             let message = error.to_string();
             let is_of_key = message.contains("access") && message.contains("key");
             match error.kind() {
-                BackendErrorKind::Denied if is_of_key => return Err(error),
+                BackendErrorKind::Denied if is_of_key || is_of_database(&error) => {
+                    return Err(error);
+                }
                 BackendErrorKind::Denied => denied.push(rule),
                 // The server checks permissions before the record's type.
                 BackendErrorKind::ForeignRecord => {}
@@ -112,4 +115,9 @@ impl Lacks {
 
         Ok(denied)
     }
+}
+
+/// Valkey then denies each command, although the user has its rule.
+pub(super) fn is_of_database(error: &BackendError) -> bool {
+    error.to_string().contains("`db=`")
 }

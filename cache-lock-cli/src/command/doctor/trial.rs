@@ -11,7 +11,11 @@ use cache_lock::{
 };
 use redis::Value;
 
-use super::{problem::Problem, report::Report, rights::Lacks};
+use super::{
+    problem::Problem,
+    report::Report,
+    rights::{Lacks, is_of_database},
+};
 use crate::command::client::{command, query};
 
 /// Among this many keys, at least one belongs even to a node with few slots.
@@ -93,6 +97,10 @@ pub(super) async fn check_rights(
     let namespace = locks.namespace().prefix();
     let lacks = match lacking_rules(locks, node, &names).await {
         Ok(lacks) => lacks,
+        Err(error) if is_of_database(&error) => {
+            report.find(Problem::CannotLock, error.to_string());
+            return None;
+        }
         Err(error) if namespace.is_empty() => {
             let advice = "set --namespace to the namespace of your locks, or --prefix to one of their prefixes";
             report.miss(WHAT, format!("{error}; {advice}"));

@@ -1,7 +1,9 @@
 //! Follows each remedy that is a setting, as `doctor` prints it, on servers with data.
 
 use serde_json::Value;
-use test_support::{Cluster, Data, RedisBuilder, RedisServer, ReplicatedRedis, wait_until};
+use test_support::{
+    Cluster, Data, RedisBuilder, RedisServer, ReplicatedRedis, leave_out, wait_until,
+};
 
 use super::{RULES, denied, problems, sound, with_fences};
 use crate::{LONG, unreachable::announce_dead_end};
@@ -219,4 +221,20 @@ fn rights_of_the_sentinels_are_cured() {
     sentinel.cli(&["ACL", "SETUSER", "app", in_backticks(&found["advice"])[0]]);
 
     assert_cured(&url, "unconfirmed-sentinels");
+}
+
+#[test]
+fn denied_database_is_cured() {
+    let server = with_user_who_lacks(&[]).start();
+    let url = server.url_of_user("app");
+    if server.command(&["ACL", "SETUSER", "app", "db=1"]).is_err() {
+        return leave_out("only Valkey 9.1 has ACL rules for databases");
+    }
+
+    assert_eq!(finding(&url, "rights"), None);
+    let found = finding(&url, "cannot-lock").expect("the database is denied");
+    let rule = in_backticks(&found["fact"])[1];
+
+    server.cli(&["ACL", "SETUSER", "app", rule]);
+    assert_cured(&url, "cannot-lock");
 }

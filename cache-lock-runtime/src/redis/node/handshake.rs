@@ -183,6 +183,7 @@ impl HandshakeError {
 fn of_select(error: RedisError) -> BackendError {
     let detail = error.detail().unwrap_or_default();
     match error.code() {
+        _ if failure::denies_database(detail) => describe(error),
         Some("NOPERM") => {
             let message = format!(
                 "the server does not allow it ({detail}); give the user the ACL rule `+select`"
