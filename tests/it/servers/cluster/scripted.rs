@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use test_support::{Proxy, Verdict};
-use tokio::time::sleep;
+use test_support::{Proxy, Verdict, simulation::ROUND_TRIP};
+use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::common::simulated::{ms, simulated};
@@ -11,6 +11,7 @@ use crate::common::simulated::{ms, simulated};
 simulated! {
     alone:
         old_primary_is_left_when_the_name_moves_to_the_new_one,
+        replica_causes_one_detour_to_an_unreachable_address,
         silent_node_does_not_hold_up_the_slot_map;
 }
 
@@ -73,6 +74,39 @@ async fn old_primary_is_left_when_the_name_moves_to_the_new_one() {
     sleep(ms(41_000)).await;
 
     assert!(locks.try_lock("room:1").await.expect("the primary replies").is_none());
+}
+
+async fn replica_causes_one_detour_to_an_unreachable_address() {
+    for make_unreachable in [Proxy::refuse, Proxy::swallow] {
+        let name = Node::start();
+        let announced = Proxy::start(name.server.port());
+        make_unreachable(&announced);
+        name.report(&[("0, 16383", &[&announced])]);
+        let locks = LockManager::connect(&name.url()).await.expect("it runs");
+        release(first_try(&locks, "room:1").await).await;
+
+        // Only its role matters, so its own primary does not exist.
+        let replica = RedisServer::start();
+        let absent = RedisServer::start().port().to_string();
+        replica.cli(&["REPLICAOF", "127.0.0.1", &absent]);
+
+        name.address.lead_to(replica.port());
+        locks.receives_pushes().await.expect("the inbox opens");
+        name.address.lead_to(name.server.port());
+
+        let start = Instant::now();
+        let mut delayed_at = Vec::new();
+        while start.elapsed() < ms(30_000) {
+            let tried = locks.try_lock("room:1").await;
+            if !tried.is_ok_and(|guard| guard.is_some_and(|guard| guard.waited() <= 2 * ROUND_TRIP))
+            {
+                delayed_at.push(start.elapsed());
+            }
+            sleep(ms(100)).await;
+        }
+
+        assert!(delayed_at.last().is_some_and(|last| *last < ms(5000)), "{delayed_at:?}");
+    }
 }
 
 /// The only node that knows the new map refuses connections when the load begins.
