@@ -32,6 +32,7 @@ simulated! {
         unpolled_caller_keeps_no_other_from_connecting,
         silent_network_is_timeout,
         frozen_server_is_timeout,
+        calls_succeed_while_connections_are_killed,
         restart_without_data_ends_leases,
         flush_of_all_data_ends_leases,
         waiters_outlive_refusal_that_passes;
@@ -341,14 +342,24 @@ async fn calls_succeed_while_scripts_are_flushed() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// On the wall clock, a busy machine could take longer to connect than a connection lives.
 async fn calls_succeed_while_connections_are_killed() {
     let server = RedisServer::start();
-    let locks = connect(&server).await;
-    Hammer::start(&locks, 20, 10, PATIENT)
-        .while_running(|| drop(server.cli(&["CLIENT", "KILL", "TYPE", "normal"])))
-        .await;
-    wait_until("all is released", || server.cli(&["EXISTS", "room"]) == "0");
+    let proxy = Proxy::start(server.port());
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let hammer = Hammer::start(&locks, 20, 10, PATIENT);
+
+    // The cuts fall on each step of connecting, acquiring and releasing.
+    for pause in (1..=20).cycle().take_while(|_| !hammer.is_done()) {
+        sleep(ms(pause)).await;
+        proxy.cut();
+    }
+
+    for outcome in hammer.outcomes().await {
+        outcome.expect("it has time enough");
+    }
+    assert!(proxy.accepted() > 5, "{} connections", proxy.accepted());
+    eventually("all is released", || server.cli(&["EXISTS", "room"]) == "0").await;
 }
 
 /// The server loses its data while a lock is held.

@@ -23,8 +23,8 @@ use tokio::{
 };
 
 use crate::{
-    common::{HANG, run_cases},
-    deployments::Deployment,
+    common::{HANG, run_cases, until},
+    deployments::{Deployment, admin},
     failures,
     log::Log,
 };
@@ -252,4 +252,36 @@ async fn shutdown_waits_until_the_transaction_of_a_cancelled_body_has_ended() {
     };
     tokio::join!(sale, deploy);
     assert_eq!(shop.audit(&deployment).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_that_is_dropped_in_an_outage_ends_after_it() {
+    let Some(deployment) = Deployment::one_member() else { return };
+    let proxy = Proxy::start(deployment.members[0].port());
+    let uri = format!("mongodb://127.0.0.1:{}/?directConnection=true", proxy.port());
+    Shop::open(&uri).await;
+
+    // The server must not end the transaction by itself.
+    admin(
+        &deployment.members[0],
+        doc! { "setParameter": 1, "transactionLifetimeLimitSeconds": 600 },
+    )
+    .await;
+    let shop = Shop::connect(&format!("{uri}&serverSelectionTimeoutMS=400")).await;
+    until("it is connected", async || shop.db.list_collection_names().await.is_ok()).await;
+
+    let lock = shop.locks.lock("item").await.expect("the lock is free");
+    let outage = async {
+        until("it is open", async || deployment.open_transactions().await == 1).await;
+        proxy.refuse();
+    };
+    tokio::select! {
+        () = shop.sell_with(&lock, pending) => panic!("it never ends"),
+        () = outage => {}
+    }
+
+    // Several attempts of the cleanup fail meanwhile.
+    sleep(Duration::from_secs(2)).await;
+    proxy.pass();
+    until("it has ended", async || deployment.open_transactions().await == 0).await;
 }
