@@ -25,6 +25,8 @@ pub(super) const SILENT_LEADER: Millis = 5200;
 pub(super) const UNREACHABLE: Millis = 20_200 + ATTEMPT;
 /// After a fault, one attempt may still fail, and another replaces the connection.
 pub(super) const RECOVERY: Millis = 2 * ATTEMPT;
+/// The round trips of a first confirmation by a replica, which opens a connection.
+pub(super) const CONFIRMATION: Millis = 5;
 /// Tokio rounds each timer up to a millisecond.
 pub(super) const ROUNDING: Millis = 2;
 
@@ -37,6 +39,7 @@ impl Run<'_> {
 
         // The votes of a quorum may be split several times.
         let count = if self.setup.is_quorum() { 16 } else { 8 };
+        let count = count + if self.setup.has_replicas { CONFIRMATION } else { 0 };
         count * round_trip + POLL + ROUNDING
     }
 }

@@ -97,14 +97,13 @@ impl Directory {
         Self { url, scripted, addresses }
     }
 
-    pub(super) fn of_cluster(paths: &[Proxy], nodes: &[RedisServer]) -> Self {
+    pub(super) fn of_cluster(paths: &[Proxy], ports: impl Iterator<Item = u16>) -> Self {
         let addresses = Addresses::of(paths);
 
         let mut scripted = Vec::new();
-        for (path, node) in paths.iter().zip(nodes) {
+        for (path, port) in paths.iter().zip(ports) {
             let addresses = addresses.clone();
-            let map =
-                Proxy::with_rule(node.port(), move |command, _| addresses.reply_as_node(command));
+            let map = Proxy::with_rule(port, move |command, _| addresses.reply_as_node(command));
             path.lead_to(map.port());
             scripted.push(map);
         }
