@@ -1,5 +1,5 @@
-//! A log that blocks stops no renewal and no timeout. This is a separate binary because its
-//! subscriber is global.
+//! A log that blocks stops no renewal, no timeout and no shutdown. This is a separate binary with
+//! one test, because its subscriber is global.
 
 use std::{
     io,
@@ -12,7 +12,7 @@ use std::{
 };
 
 use cache_lock::{LockManager, LockOptions, MemoryStore};
-use test_support::{eventually, wait_until};
+use test_support::{LONG_LEASE, eventually, wait_until};
 
 static IS_BLOCKED: AtomicBool = AtomicBool::new(true);
 static HAS_BLOCKED: AtomicBool = AtomicBool::new(false);
@@ -37,8 +37,35 @@ impl io::Write for Pipe {
 }
 
 #[tokio::test]
-async fn renewals_and_timeouts_go_on_and_the_log_is_complete_after_the_shutdown() {
+async fn blocked_log_stops_nothing() {
     tracing_subscriber::fmt().with_writer(|| Pipe).init();
+    renewals_and_timeouts_go_on_and_the_log_is_complete_after_the_shutdown().await;
+
+    IS_BLOCKED.store(true, SeqCst);
+    for grace in [None, Some(Duration::ZERO)] {
+        manager_ends_and_releases_its_locks(grace).await;
+    }
+    IS_BLOCKED.store(false, SeqCst);
+}
+
+async fn manager_ends_and_releases_its_locks(grace: Option<Duration>) {
+    let store = MemoryStore::new();
+    let builder = LockManager::builder().attempt_timeout(Duration::from_millis(100));
+    let locks =
+        builder.expire(LONG_LEASE).in_memory(store.clone()).expect("the settings are valid");
+    let _held = locks.lock("held").await.expect("it is free");
+
+    // On this thread, a blocked call would make the test hang instead of fail.
+    let ending = thread::spawn(move || match grace {
+        Some(grace) => assert_eq!(pollster::block_on(locks.drain(grace)), 1),
+        None => pollster::block_on(locks.shutdown()),
+    });
+
+    wait_until("it has ended", || ending.is_finished() && store.is_empty());
+    ending.join().expect("no panic");
+}
+
+async fn renewals_and_timeouts_go_on_and_the_log_is_complete_after_the_shutdown() {
     let store = MemoryStore::new();
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
     let locks = builder.in_memory(store.clone()).expect("the settings are valid");

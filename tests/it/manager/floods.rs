@@ -20,7 +20,9 @@ simulated! {
         guards,
         bodies,
         on_a_quorum,
-        summary_lists_a_hundred_keys;
+        summary_lists_a_hundred_keys,
+        summary_has_the_error_of_each_section_without_a_caller,
+        summary_names_each_body_that_hangs;
 }
 
 const CALLS: usize = 1000;
@@ -152,4 +154,45 @@ async fn summary_lists_a_hundred_keys() {
         assert_eq!(summary.field("unlogged"), "999");
         assert_eq!(summary.field("keys").matches("job:").count(), 100);
     }
+}
+
+#[cache_lock(prefix = "payment", key = "{number}", on_drop = "finish")]
+async fn pay(number: usize) -> anyhow::Result<()> {
+    sleep(WORK).await;
+    anyhow::bail!("card {number} was declined{}", "!".repeat(10_000))
+}
+
+async fn summary_has_the_error_of_each_section_without_a_caller() {
+    let log = Log::record();
+    let locks = LockManager::in_memory();
+
+    for number in 0..5 {
+        timeout(WORK / 2, locks.scope(pay(number))).await.expect_err("its client leaves");
+    }
+    locks.drain(ms(25_000)).await;
+
+    let [first, summary] = &log.matching(|record| record.level == Level::WARN)[..] else {
+        panic!("there are two warnings");
+    };
+    assert!(first.field("error").contains("card 0"));
+
+    let keys = summary.field("keys");
+    assert!(keys.len() < 2000, "{keys}");
+    for number in 1..5 {
+        assert!(keys.contains(&format!("payment:{number} (card {number} was declined")), "{keys}");
+    }
+}
+
+async fn summary_names_each_body_that_hangs() {
+    let log = Log::record();
+    let locks = LockManager::in_memory();
+
+    let _first = locks.acquire("first", &OPTIONS).await.expect("it is free");
+    let _second = locks.acquire("second", &OPTIONS).await.expect("it is free");
+    sleep(ms(29_000)).await;
+
+    let warnings = log.matching(|record| record.field("warning").contains("long_hold"));
+    let named =
+        String::from_iter(warnings.iter().flat_map(|one| [one.field("key"), one.field("keys")]));
+    assert!(named.contains("first") && named.contains("second"), "{named}");
 }

@@ -11,6 +11,7 @@ simulated! {
         error_of_the_body_goes_only_to_a_lone_call,
         failure_names_the_leader_and_shows_in_the_span_of_each_call,
         members_of_a_leader_that_shuts_down_go_local,
+        calls_that_only_time_out_have_not_gone_local,
         calls_that_time_out_are_refused_and_never_run,
         members_of_a_leader_that_disappears_fail_and_do_not_run_again,
         join_whose_reply_is_lost_is_not_repeated,
@@ -74,9 +75,22 @@ async fn members_of_a_leader_that_shuts_down_go_local() {
     leader.shutdown().await;
     assert!(matches!(refused.await, Ok(Err(Error::Lock(LockError::ShutDown)))));
 
-    eventually("it has gone local", || member.stats().went_local == 1).await;
     drop(holder);
     assert_eq!((sold(returned).await, shop.groups()), (vec![20], vec![vec![2]]));
+    assert_eq!(member.stats().went_local, 1);
+}
+
+async fn calls_that_only_time_out_have_not_gone_local() {
+    let store = TestStore::redis();
+    let ([leader, member, _], _holder) = gathering(&store).await;
+    let call =
+        |locks: &LockManager| sell(locks.clone(), PATIENT.timeout(ms(500)), Shop::open(), vec![1]);
+
+    let results = tokio::join!(biased; call(&leader), call(&member));
+    for (result, locks) in [(results.0, leader), (results.1, member)] {
+        assert!(matches!(result, Err(Error::Lock(LockError::Contended { .. }))), "{result:?}");
+        assert_eq!(locks.stats().went_local, 0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
