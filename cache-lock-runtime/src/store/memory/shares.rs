@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    protocol::messages::{AcquireRequest, AcquireResponse, Extended},
+    protocol::messages::{AcquireRequest, AcquireResponse, Busy, Extended},
     store::FoundRecord,
     types::{
         fence::TokenRange,
@@ -163,15 +163,6 @@ impl Shares {
 }
 
 fn busy(request: &AcquireRequest, listed: bool, cause: Contention) -> AcquireResponse {
-    let remaining = Some(request.expire);
-    AcquireResponse::Busy {
-        remaining,
-        holder: None,
-        label: None,
-        listed,
-        retains: false,
-        kept: false,
-        taken_on: Default::default(),
-        cause,
-    }
+    let remaining = request.expire;
+    AcquireResponse::Busy(Busy { listed, ..Busy::new(remaining, cause) })
 }

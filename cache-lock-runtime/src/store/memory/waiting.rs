@@ -4,7 +4,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use crate::{
-    protocol::messages::{AcquireRequest, AcquireResponse},
+    protocol::messages::{AcquireRequest, AcquireResponse, Busy},
     types::{
         key::LockKey,
         kind::{Contention, Lane},
@@ -32,16 +32,7 @@ pub(super) fn reserved(request: &AcquireRequest) -> AcquireResponse {
         Lane::Permit => Contention::PermitHolders,
     };
 
-    AcquireResponse::Busy {
-        remaining: Some(STALE_AFTER),
-        holder: None,
-        label: None,
-        listed: false,
-        retains: false,
-        kept: false,
-        taken_on: Default::default(),
-        cause,
-    }
+    AcquireResponse::Busy(Busy::new(STALE_AFTER, cause))
 }
 
 impl WaitingLists {
@@ -87,8 +78,8 @@ impl WaitingLists {
         now: Instant,
     ) {
         // The waiters for a kept lock poll too rarely to have it reserved.
-        if let AcquireResponse::Busy { listed, kept: false, .. } | AcquireResponse::Free { listed } =
-            response
+        if let AcquireResponse::Busy(Busy { listed, kept: false, .. })
+        | AcquireResponse::Free { listed } = response
             && request.wait
         {
             *listed = true;

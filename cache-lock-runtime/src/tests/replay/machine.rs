@@ -455,7 +455,7 @@ fn is_like(request: &AcquireRequest, expected: Request) -> bool {
                 && !plain
                 && yields(request) == matches!(expected, Request::Pass { yields: true, .. })
                 && request.expire == TICK * u32::from(expire)
-                && request.block == u32::from(block)
+                && request.range_size == u32::from(block)
         }
         _ => false,
     }

@@ -27,7 +27,7 @@ use crate::redis::wire::{
 };
 use crate::{
     protocol::messages::{
-        AcquireRequest, AcquireResponse, Extended, Extension, Push, ReleaseRequest,
+        AcquireRequest, AcquireResponse, Busy, Extended, Extension, Push, ReleaseRequest,
     },
     types::{
         fence::TokenRange,
@@ -390,13 +390,13 @@ impl ReplayServer {
             }
             (
                 Response::Busy { ttl, foreign },
-                StoreResponse::Acquired(AcquireResponse::Busy {
+                StoreResponse::Acquired(AcquireResponse::Busy(Busy {
                     remaining,
                     holder,
                     listed,
                     kept,
                     ..
-                }),
+                })),
             ) => {
                 let waits = matches!(store_request, StoreRequest::Acquire { has_inbox: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))

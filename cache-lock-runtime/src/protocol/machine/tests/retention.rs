@@ -10,7 +10,7 @@ fn retaining() -> (Key, OwnerToken) {
     let retained = Arc::new(Waiter::new(settings, START + EXPIRE, START + EXPIRE));
     key.at(START, |machine| machine.join(&retained));
     let request = key.request();
-    assert!(request.token.is_retainable() && request.block == 1000, "{request:?}");
+    assert!(request.token.is_retainable() && request.range_size == 1000, "{request:?}");
 
     let fencing_tokens = TokenRange::new(1, 2);
     let got = acquired_at_start(fencing_tokens);
@@ -89,16 +89,11 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     key.at(START, |machine| machine.join(&once));
     let token = key.request().token;
     let busy = || {
-        Ok(AcquireResponse::Busy {
-            label: None,
-            remaining: Some(EXPIRE),
+        Ok(AcquireResponse::Busy(Busy {
             holder: Some("host.1".into()),
-            listed: false,
             retains: true,
-            kept: false,
-            taken_on: Default::default(),
-            cause: Contention::Holder,
-        })
+            ..Busy::new(EXPIRE, Contention::Holder)
+        }))
     };
 
     let later = START + EXPIRE / 1000;
@@ -122,7 +117,7 @@ fn pause_after_demand(trip: Duration) -> Option<Duration> {
     let token = key.request().token;
 
     let mut reply = busy(false);
-    if let Ok(AcquireResponse::Busy { retains, .. }) = &mut reply {
+    if let Ok(AcquireResponse::Busy(Busy { retains, .. })) = &mut reply {
         *retains = true;
     }
     key.at(START + trip, |machine| machine.on_response(&token, reply));
