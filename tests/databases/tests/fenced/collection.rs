@@ -344,7 +344,8 @@ impl From<FenceError> for SaleError {
     }
 }
 
-/// As docs/fencing.md has it.
+// As docs/fencing.md has it.
+/// A retry sells a second unit, since this sale has no order ID.
 #[cache_lock(prefix = "item", key = "{id}", bind = lock)]
 async fn sell(items: &Collection<Item>, id: i32) -> Result<bool, SaleError> {
     let items = lock.fenced(items);

@@ -5,7 +5,7 @@ use std::{mem, time::Duration};
 use cache_lock::{FenceError, LockGuard, LockManager, cache_lock};
 use mongodb::{
     ClientSession, Database,
-    bson::{Document, doc},
+    bson::{Document, doc, oid::ObjectId},
     options::{DatabaseOptions, WriteConcern},
 };
 use tokio::task::JoinSet;
@@ -15,18 +15,23 @@ use crate::{
     replica_set::ReplicaSet,
 };
 
-/// Sells one unit. Returns `false` if none is left.
-async fn sell(lock: &LockGuard, db: &Database, id: i32) -> Result<bool, FenceError> {
+/// Returns whether the order has a unit. It is safe to retry with the same order ID.
+async fn sell(lock: &LockGuard, db: &Database, id: i32, order: &str) -> Result<bool, FenceError> {
     let items = db.collection::<Document>("items");
     let items = lock.fenced(&items);
-    let orders = db.collection("orders");
+    let orders = db.collection::<Document>("orders");
 
     lock.transaction(db, async |session| {
+        items.session(session).find_for_update(doc! { "_id": id }).await?;
+        if orders.find_one(doc! { "_id": order }).session(&mut *session).await?.is_some() {
+            return Ok(true);
+        }
+
         let in_stock = doc! { "_id": id, "stock": { "$gt": 0 } };
         let take = doc! { "$inc": { "stock": -1 } };
         let is_sold = items.session(session).update_one(in_stock, take).await?;
         if is_sold {
-            orders.insert_one(doc! { "item": id }).session(session).await?;
+            orders.insert_one(doc! { "_id": order }).session(session).await?;
         }
         Ok(is_sold)
     })
@@ -38,9 +43,13 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 const ITEM: i32 = 7;
 const STOCK: i32 = 10;
 
+fn new_order() -> String {
+    ObjectId::new().to_hex()
+}
+
 #[cache_lock(prefix = "item", key = "{id}", timeout = "60s", bind = lock)]
 async fn sell_alone(db: Database, id: i32) -> Result<bool, Error> {
-    Ok(sell(lock, &db, id).await?)
+    Ok(sell(lock, &db, id, &new_order()).await?)
 }
 
 #[cache_lock(prefix = "item", key = "{id}", timeout = "60s", bind = lock, combine = buyers)]
@@ -51,7 +60,7 @@ async fn sell_combined(
 ) -> Result<Vec<bool>, Error> {
     let mut results = Vec::new();
     for () in buyers {
-        results.push(sell(lock, &db, id).await?);
+        results.push(sell(lock, &db, id, &new_order()).await?);
     }
     Ok(results)
 }
@@ -120,14 +129,23 @@ async fn recipe_runs_under_combine() {
 }
 
 #[tokio::test]
+async fn retry_sells_no_second_unit() {
+    let Some(shop) = Shop::open().await else { return };
+
+    for lock in holders().await {
+        assert!(sell(&lock, &shop.db, ITEM, "ann's").await.expect("the holder is the newest"));
+    }
+    assert_eq!(shop.stock_and_orders().await, (STOCK - 1, 1));
+}
+
+#[tokio::test]
 async fn stale_holder_is_aborted_once_and_gets_the_fence_error() {
     let Some(shop) = Shop::open().await else { return };
     let [older, newer] = holders().await;
-    assert!(sell(&newer, &shop.db, ITEM).await.expect("the holder is the newest"));
+    assert!(sell(&newer, &shop.db, ITEM, &new_order()).await.expect("the holder is the newest"));
     shop.server.sent();
-    assert_stale(sell(&older, &shop.db, ITEM).await, &older);
-    let updates = shop.sent("update");
-    assert_eq!(updates.iter().filter(|update| update.contains_key("startTransaction")).count(), 1);
+    assert_stale(sell(&older, &shop.db, ITEM, &new_order()).await, &older);
+    assert_eq!(shop.sent("startTransaction").len(), 1);
     assert_eq!(shop.stock_and_orders().await, (STOCK - 1, 1));
 }
 
@@ -142,7 +160,8 @@ async fn stale_holder_that_wrote_first_commits_first() {
         }
         session.commit_transaction().await.map_err(FenceError::from)
     };
-    let both = tokio::try_join!(sell(&newer, &shop.db, ITEM), commit_after_a_conflict);
+    let order = new_order();
+    let both = tokio::try_join!(sell(&newer, &shop.db, ITEM, &order), commit_after_a_conflict);
     assert_eq!(both.expect("the newer holder retries the conflict"), (true, ()));
     assert_eq!(shop.stock_and_orders().await, (STOCK - 2, 1));
 }
@@ -154,7 +173,7 @@ async fn killed_holder_blocks_its_successor_until_the_server_aborts_the_transact
     let [older, newer] = holders().await;
     // Nothing aborts the transaction, as after `kill -9`.
     mem::forget(shop.half_a_sale(&older).await);
-    assert!(sell(&newer, &shop.db, ITEM).await.expect("the conflict is retried"));
+    assert!(sell(&newer, &shop.db, ITEM, &new_order()).await.expect("the conflict is retried"));
     assert_eq!(shop.stock_and_orders().await, (STOCK - 1, 1));
 
     let status = shop.server.admin(doc! { "serverStatus": 1 }).await;
@@ -173,7 +192,11 @@ async fn transaction_commits_with_majority_and_the_timeout_of_the_uri() {
     let db = shop.db.client().database_with_options("shop", two_members);
     db.collection("log").insert_one(doc! {}).await.expect_err("there is no second member");
 
-    assert!(sell(&lock, &db, ITEM).await.expect("the collection's write concern is ignored"));
+    assert!(
+        sell(&lock, &db, ITEM, &new_order())
+            .await
+            .expect("the collection's write concern is ignored")
+    );
     let [commit] = &shop.sent("commitTransaction")[..] else { panic!("one commit") };
     assert_eq!(
         commit.get_document("writeConcern"),
