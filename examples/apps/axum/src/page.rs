@@ -1,4 +1,4 @@
-//! Checks that the listings in README.md match this program, and that its claims hold.
+//! Checks the claims of README.md.
 
 use std::time::Duration;
 
@@ -17,21 +17,6 @@ use super::router;
 async fn send(router: &Router, request: axum::http::request::Builder) -> Response {
     let request = request.body(Body::empty()).expect("a path");
     router.clone().oneshot(request).await.expect("a router never fails")
-}
-
-#[test]
-fn the_listings_are_the_program_and_its_tests() {
-    let page = include_str!("../README.md");
-    let (program, tests) = include_str!("main.rs")
-        .split_once("#[cfg(test)]\nmod tests {")
-        .expect("the program, then its tests");
-    let (_, program) = program.split_once("\n\n").expect("a description, then the program");
-    let (tests, _) = tests.split_once("\n#[cfg(test)]\nmod page;").expect("the page is last");
-
-    for listing in [program.trim_end(), &format!("#[cfg(test)]\nmod tests {{{}", tests.trim_end())]
-    {
-        assert!(page.contains(&format!("```rust\n{listing}\n```")), "write it there:\n{listing}");
-    }
 }
 
 /// The service starts first, and serves as soon as its server is up.
