@@ -1,10 +1,11 @@
 //! In an outage, the number of log lines does not grow with the number of locks or calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, thread, time::Duration};
 
-use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, cache_lock};
+use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, SingleFlight, cache_lock};
 use test_support::{Proxy, RedisServer, quorum_url};
 use tokio::{
+    sync::Barrier,
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -177,10 +178,47 @@ async fn summary_has_the_error_of_each_section_without_a_caller() {
     assert!(first.field("error").contains("card 0"));
 
     let keys = summary.field("keys");
-    assert!(keys.len() < 2000, "{keys}");
+    assert!(keys.len() < 2000 && keys.contains("!...), payment:2"), "{keys}");
     for number in 1..5 {
         assert!(keys.contains(&format!("payment:{number} (card {number} was declined")), "{keys}");
     }
+}
+
+/// Delays its section between the release and the log, as a busy runtime does.
+#[derive(Debug)]
+struct SlowError;
+
+impl fmt::Display for SlowError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        thread::sleep(ms(300));
+        f.write_str("the refund was declined")
+    }
+}
+
+impl std::error::Error for SlowError {}
+
+#[cache_lock(prefix = "refund", on_drop = "finish", with = locks)]
+async fn refund(locks: LockManager, steps: Arc<Barrier>) -> anyhow::Result<()> {
+    steps.wait().await;
+    steps.wait().await;
+    Err(SlowError.into())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_waits_until_a_failure_is_logged() {
+    let log = Log::record();
+    let patient = LockManager::builder().attempt_timeout(ms(20_000));
+    let locks = patient.in_memory(MemoryStore::new()).expect("valid options");
+    let steps = Arc::new(Barrier::new(2));
+
+    tokio::select! {
+        _ = refund(locks.clone(), Arc::clone(&steps)) => panic!("it waits for the second step"),
+        _ = steps.wait() => {}
+    }
+    steps.wait().await;
+    locks.drain(ms(25_000)).await;
+
+    assert_eq!(log.matching(|record| record.field("error").contains("the refund was")).len(), 1);
 }
 
 async fn summary_names_each_body_that_hangs() {
