@@ -69,6 +69,7 @@ fn main_gets_a_warning_only_for_the_install_of_a_manager() {
         "install(package).await?;",
         "PrometheusBuilder::new().install()?;",
         "let locks = LockManager::in_memory(); let package = Package::new(&locks); package.install()?;",
+        "let cache = LockManager::in_memory(); let package = cache.single_flight(key, load).await.unwrap(); package.install();",
         "let next = LockManager::in_memory(); let next = Package::new(); next.install()?;",
         r#"let install = true; println!("run `npm install`");"#,
     ] {

@@ -48,8 +48,18 @@ struct InstallSearch {
 
 impl InstallSearch {
     fn is_manager(&self, expr: &Expr) -> bool {
-        match receiver(expr) {
+        match expr {
+            Expr::Await(expr) => self.is_manager(&expr.base),
+            Expr::Reference(expr) => self.is_manager(&expr.expr),
+            Expr::Try(expr) => self.is_manager(&expr.expr),
             Expr::Path(variable) => self.managers.iter().any(|name| variable.path.is_ident(name)),
+            Expr::MethodCall(call) => match call.method.to_string().as_str() {
+                "clone" | "expect" | "unwrap" => self.is_manager(&call.receiver),
+                "connect" | "connect_lazy" | "connect_quorum" | "connect_to" | "in_memory" => {
+                    self.is_manager(receiver(expr))
+                }
+                _ => false,
+            },
             other => creates_a_manager(other),
         }
     }
