@@ -2,7 +2,7 @@
 //!
 //! Such a format may store neither their names nor their number, so a further field would be read
 //! from the value after the options. `release` is never written, so its place holds `max_waiters`,
-//! as a further variant.
+//! as a further variant. A later option needs another variant there, which holds `max_waiters` too.
 
 use serde::{Deserializer, de::Visitor, forward_to_deserialize_any};
 
