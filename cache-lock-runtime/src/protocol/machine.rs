@@ -124,11 +124,19 @@ impl Machine<'_> {
     /// Queues a waiter for one lock of a set. Returns true if the key was idle, so that its request
     /// can share a script with those of the set's other locks. The first such request creates their
     /// common `token`.
+    ///
+    /// During a yield, the waiter is refused. Its caller then waits for this lock like any other,
+    /// which leaves it free until the yield ends.
     pub(crate) fn join_set(
         &mut self,
         waiter: &Arc<Waiter>,
         token: &mut Option<OwnerToken>,
     ) -> bool {
+        if self.queue.phase.is_yielding(self.env.now) {
+            self.effects.wake.extend(waiter.resolve(Err(Refusal::BUSY)));
+            return false;
+        }
+
         if !matches!(self.queue.phase, Phase::Idle | Phase::Yielded(_)) {
             self.join(waiter);
             return false;

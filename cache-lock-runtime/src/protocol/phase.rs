@@ -44,6 +44,15 @@ impl Phase {
         }
     }
 
+    /// Whether the manager is leaving the lock free for other clients.
+    pub(super) fn is_yielding(&self, now: Instant) -> bool {
+        match self {
+            Self::Releasing(releasing) => releasing.yields,
+            Self::Yielded(until) => now < *until,
+            _ => false,
+        }
+    }
+
     /// Whether a caller that does not wait has demanded a retained lock, and is making its second
     /// request.
     pub(super) fn has_demanded(&self) -> bool {

@@ -24,10 +24,14 @@ enum Kind {
     Retained,
     Read,
     Permits(usize),
+    Set,
+    /// The next call begins after the reply to the release, unlike with the other kinds.
+    RetainedSet,
 }
 
 async fn hold(locks: &LockManager, kind: Kind, body: impl Future<Output = ()>) {
     const SERVED: &str = "it gets its turn";
+    const KEYS: [&str; 3] = ["hall", "room", "shed"];
 
     let _guard: Box<dyn Send> = match kind {
         Kind::Plain => Box::new(locks.acquire("room", &PATIENT).await.expect(SERVED)),
@@ -37,6 +41,13 @@ async fn hold(locks: &LockManager, kind: Kind, body: impl Future<Output = ()>) {
         Kind::Read => Box::new(locks.acquire_read("room", &PATIENT).await.expect(SERVED)),
         Kind::Permits(limit) => {
             Box::new(locks.acquire_permit("room", limit, &PATIENT).await.expect(SERVED))
+        }
+        Kind::Set => Box::new(locks.acquire_all(KEYS, &PATIENT).await.expect(SERVED)),
+        Kind::RetainedSet => {
+            let set = locks.acquire_all(KEYS, &PATIENT.retain(ms(50))).await.expect(SERVED);
+            body.await;
+            set.release().await.expect("it was held");
+            return;
         }
     };
     body.await;
@@ -81,7 +92,13 @@ impl Load {
 }
 
 async fn distant_process_waits_for_at_most_two_long_sections() {
-    for kind in [Kind::Plain, Kind::Retained, Kind::Permits(1)] {
+    for (kind, of_visitor) in [
+        (Kind::Plain, Kind::Plain),
+        (Kind::Retained, Kind::Retained),
+        (Kind::Permits(1), Kind::Permits(1)),
+        (Kind::Set, Kind::Plain),
+        (Kind::RetainedSet, Kind::Plain),
+    ] {
         for tasks in [1, 4] {
             let server = RedisServer::start();
             let far = Proxy::with_latency(server.port(), ms(10));
@@ -91,7 +108,7 @@ async fn distant_process_waits_for_at_most_two_long_sections() {
             warm_up(&visitor).await;
 
             let load = Load { locks, kind, tasks, body: ms(600) };
-            let sections = load.sections_before(&visitor, kind).await;
+            let sections = load.sections_before(&visitor, of_visitor).await;
             assert!(sections <= 2, "{kind:?}, {tasks} tasks: {sections} sections");
         }
     }
@@ -102,6 +119,8 @@ async fn rival_of_a_task_in_a_loop_gets_its_turn(store: TestStore) {
         (Kind::Plain, 1, Kind::Plain),
         (Kind::Plain, 1, Kind::Read),
         (Kind::Read, 1, Kind::Plain),
+        (Kind::Set, 1, Kind::Plain),
+        (Kind::RetainedSet, 1, Kind::Plain),
         (Kind::Permits(1), 1, Kind::Permits(1)),
         (Kind::Permits(2), 2, Kind::Permits(2)),
     ] {
