@@ -41,6 +41,7 @@ simulated! {
         body_of_set_that_drains_keeps_its_locks,
         body_that_is_not_polled_loses_its_lock,
         guard_in_use_is_lost,
+        shutdown_ends_when_the_last_guard_is_dropped,
         cancelled_shutdown_still_releases_guards;
     alone:
         pending_releases_are_waited_for,
@@ -242,6 +243,22 @@ async fn guard_in_use_is_lost(store: TestStore) {
 
     drop(guard);
     assert_eq!(locks.in_hand().leases, 0);
+}
+
+async fn shutdown_ends_when_the_last_guard_is_dropped(store: TestStore) {
+    let locks = store.manager().await;
+    let guard = locks.acquire("job", &PATIENT).await.expect("free");
+    let holder = async {
+        guard.lost().await;
+        sleep(ms(100)).await;
+        drop(guard);
+    };
+
+    let start = Instant::now();
+    tokio::join!(locks.shutdown(), holder);
+
+    assert_eq!(start.elapsed(), ms(100) + first_script_call(&store));
+    assert_eq!(store.records(), 0);
 }
 
 async fn cancelled_shutdown_still_releases_guards(store: TestStore) {

@@ -1,6 +1,7 @@
 //! The locks that enclose the caller of a task.
 
 use super::*;
+use crate::common::store::guarded;
 
 on_each_store!(enclosing_lock_is_kept_until_the_body_ends);
 
@@ -74,4 +75,20 @@ async fn body_reenters_the_lock_of_a_caller_that_was_dropped() {
         job.gate.add_permits(1);
         assert_eq!(job.finish("user").await, 2);
     }
+}
+
+#[cache_lock(prefix = "user", reentrant, with = job.locks)]
+async fn as_user_again(job: Arc<Job>, call: Call) -> Done {
+    call.await
+}
+
+/// It is the turn of the inner of the two bodies, so a call from the outer one would wait for it.
+#[tokio::test]
+async fn body_reenters_the_innermost_of_its_callers() {
+    let job = Job::new(TestStore::memory().manager().await, PATIENT);
+    let task = Box::pin(reenters_twice(Arc::clone(&job)));
+    job.gate.add_permits(2);
+
+    let outcome = guarded(enclosed(&job, as_user_again(Arc::clone(&job), task))).await;
+    outcome.expect("no call waits for its own caller");
 }

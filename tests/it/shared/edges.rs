@@ -4,8 +4,11 @@ use std::{cell::Cell, future::poll_fn, pin::pin};
 
 use cache_lock::LockManager;
 use futures_util::future::join_all;
-use test_support::RedisServer;
-use tokio::{task::JoinSet, time::sleep};
+use test_support::{RedisServer, simulation::ROUND_TRIP};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use crate::common::{
     simulated::{ms, simulated},
@@ -20,6 +23,8 @@ simulated! {
         lock_is_free_right_after_its_forced_release;
     alone:
         reader_is_admitted_while_a_forced_release_is_verified,
+        reader_after_a_lost_share_needs_one_request,
+        waiting_writer_keeps_readers_out_of_a_new_share,
         dropped_lock_is_free_before_the_server_knows_the_release,
         polls_of_reentrant_calls_grow_linearly;
 }
@@ -72,6 +77,35 @@ async fn reader_is_admitted_while_a_forced_release_is_verified() {
     sleep(ms(1)).await;
 
     let _next = locks.acquire_read("page", &ONCE).await.expect("no writer waits");
+}
+
+async fn reader_after_a_lost_share_needs_one_request() {
+    let store = TestStore::redis();
+    let (locks, operator) = (warm_manager(&store).await, warm_manager(&store).await);
+
+    let revoked = locks.acquire_read("page", &ONCE).await.expect("it is free");
+    operator.force_release("page").await.expect("the server replies");
+    revoked.lost().await;
+    sleep(ms(20)).await;
+
+    let start = Instant::now();
+    let _next = locks.acquire_read("page", &ONCE).await.expect("it is free");
+    assert_eq!(start.elapsed(), ROUND_TRIP);
+}
+
+/// Readers join a new share without a request, so only the writer's demand can stop them.
+async fn waiting_writer_keeps_readers_out_of_a_new_share() {
+    let store = TestStore::redis();
+    let (readers, writers) = (warm_manager(&store).await, warm_manager(&store).await);
+
+    let first = readers.acquire_read("page", &PATIENT).await.expect("it is free");
+    let writer = tokio::spawn(async move { writers.acquire("page", &PATIENT).await.map(drop) });
+    sleep(ms(20)).await;
+
+    assert!(readers.acquire_read("page", &ONCE).await.is_err_and(|e| e.is_contended()));
+
+    drop(first);
+    writer.await.expect("no panic").expect("the reader has left");
 }
 
 /// The release is repeated after `NOSCRIPT`, so the next acquisition overtakes it.

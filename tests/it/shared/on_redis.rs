@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockManager, LockOptions};
 use test_support::{
-    LONG_LEASE, Proxy, RedisServer, eventually, simulation::ROUND_TRIP, wait_until,
+    LONG_LEASE, PatternSubscriber, Proxy, RedisServer, eventually, simulation::ROUND_TRIP,
+    wait_until,
 };
 use tokio::{
     sync::Barrier,
@@ -22,6 +23,7 @@ use crate::common::{
 simulated! {
     alone:
         first_reader_after_a_writer_admits_the_others_and_bars_for_the_next_writer,
+        first_reader_skips_a_manager_that_has_gone,
         overlapping_readers_share_one_entry_and_its_renewals,
         waiters_send_few_requests,
         writer_without_pushes_keeps_its_turn;
@@ -130,6 +132,28 @@ async fn first_reader_after_a_writer_admits_the_others_and_bars_for_the_next_wri
     drop((first, readers.join_all().await));
     release(writer.await.expect("it does not panic").expect("it is next")).await;
     wait_until_clean(&server).await;
+}
+
+/// PUBLISH counts a monitoring tool among the receivers of a grant.
+async fn first_reader_skips_a_manager_that_has_gone() {
+    let server = RedisServer::start();
+    let _watcher = PatternSubscriber::of(&server);
+    let proxy = Proxy::start(server.port());
+    let locks = listening(&server.url()).await;
+    let writing = locks.acquire("room", &PATIENT).await.expect("it is free");
+
+    let mut readers = JoinSet::new();
+    for (url, listed) in [(server.url(), 1), (server.url_through(proxy.port()), 2)] {
+        let reader = listening(&url).await;
+        readers.spawn(async move { reader.acquire_read("room", &PATIENT).await });
+        wait_until_listed(&server, listed).await;
+    }
+    proxy.refuse();
+    sleep(ms(10)).await;
+
+    release(writing).await;
+    let _first = readers.join_next().await;
+    assert_eq!(entries(&server), 1);
 }
 
 async fn overlapping_readers_share_one_entry_and_its_renewals() {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, MemoryStore};
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::ATTEMPT;
 use crate::common::{
     poll::poll_once,
-    simulated::simulated,
+    simulated::{ms, simulated},
     store::{PATIENT, release},
     waiters::wait_until_idle,
 };
@@ -18,6 +18,7 @@ simulated! {
     alone:
         failed_ticket_is_taken_back,
         cancelled_ticket_is_taken_back,
+        own_waiter_follows_a_cancelled_ticket_at_once,
         failed_ticket_respects_hold_at_least;
 }
 
@@ -61,6 +62,23 @@ async fn cancelled_ticket_is_taken_back() {
     drop(call);
     proxy.pass();
     eventually("the lock is free", || server.cli(&["EXISTS", "job"]) == "0").await;
+}
+
+async fn own_waiter_follows_a_cancelled_ticket_at_once() {
+    let (_server, _proxy, locks) = behind_a_proxy().await;
+    let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
+    let mut waiter = Box::pin(locks.acquire("job", &PATIENT));
+    assert!(poll_once(waiter.as_mut()).await.is_none());
+
+    // The ticket is ready but not received, and the waiter has found the lock taken.
+    let mut call = Box::pin(guard.into_ticket());
+    assert!(poll_once(call.as_mut()).await.is_none());
+    sleep(ms(5500)).await;
+
+    let start = Instant::now();
+    drop(call);
+    let _next = waiter.await.expect("no one has the ticket");
+    assert!(start.elapsed() <= ms(10), "{:?}", start.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

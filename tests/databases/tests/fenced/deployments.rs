@@ -97,6 +97,8 @@ impl Deployment {
             &format!("config/{}", host(&config)),
             "--setParameter",
             &format!("loadBalancerPort={balanced_port}"),
+            "--setParameter",
+            "enableTestCommands=1",
         ]);
 
         let mut members = Vec::new();

@@ -167,6 +167,7 @@ async fn dropped_and_failed_sales_end_on_two_shards() {
         failures::ignored_duplicate_ends_after_five_attempts(deployment.uri.clone()),
         failures::strict_client_shuts_down(deployment.uri.clone()),
         strict_client_aborts_a_dropped_sale(deployment.uri.clone()),
+        failed_kill_is_repeated(deployment.uri.clone()),
         failures::missing_document_fails_if_all_connections_are_pinned(balanced_uri.clone()),
         dropped_sales_leave_no_unread_reply(balanced_uri),
     );
@@ -181,6 +182,26 @@ async fn strict_client_aborts_a_dropped_sale(uri: String) {
 
     // A sale of the same client could reuse the session, and so end the dropped transaction.
     Shop::connect(&uri).await.sell().await;
+}
+
+async fn failed_kill_is_repeated(uri: String) {
+    let mut options = ClientOptions::parse(&uri).await.expect("the URI is valid");
+    options.app_name = Some("refused".to_owned());
+    let shop = Shop::with_options(options);
+
+    let admin = shop.db.client().database("admin");
+    let count_and_set = async |mode: Document| {
+        let data = doc! { "failCommands": ["killSessions"], "appName": "refused", "errorCode": 8 };
+        let command = doc! { "configureFailPoint": "failCommand", "mode": mode, "data": data };
+        let reply = admin.run_command(command).await.expect("the router has fail points");
+        reply.get_i32("count").expect("the number of failed commands")
+    };
+
+    count_and_set(doc! { "times": 2 }).await;
+    shop.drop_sale_between_requests().await;
+    shop.locks.shutdown().await;
+
+    assert_eq!(count_and_set(doc! { "times": 0 }).await, 2);
 }
 
 async fn dropped_sales_leave_no_unread_reply(balanced_uri: String) {

@@ -16,6 +16,7 @@ use crate::common::{
 simulated! {
     alone:
         lease_above_restart_wait_is_refused_with_both_values,
+        only_a_full_server_is_reported_as_full,
         each_server_has_its_own_user_with_minimal_rights,
         user_without_get_takes_no_lock;
 }
@@ -152,6 +153,20 @@ async fn mistakes_in_the_url_are_explained_without_the_password() {
         .connect_lazy("redis-quorum://a?node=b")
         .expect_err("no replicas");
     assert!(error.to_string().contains("does not support `replicas`"), "{error}");
+}
+
+async fn only_a_full_server_is_reported_as_full() {
+    let log = Log::record();
+    let with_limit = |bytes| RedisServer::builder().config("maxmemory", bytes).start();
+    let servers = ["0", "1gb", "1"].map(with_limit);
+
+    let _locks = manager(&servers).await;
+    sleep(ms(100)).await;
+
+    assert_eq!(
+        servers.each_ref().map(|server| log.count(server.port(), "out of memory")),
+        [0, 0, 1]
+    );
 }
 
 async fn each_server_has_its_own_user_with_minimal_rights() {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::{Json, decode_whole, encode};
 
@@ -101,4 +102,13 @@ macro_rules! check_shapes {
 #[test]
 fn only_items_with_the_same_fields_are_combined() {
     check_shapes!(Nested, Flat, External, Internal, Adjacent, Untagged);
+}
+
+/// A line break would split the items of one call into those of two.
+#[test]
+fn raw_value_is_sent_only_if_it_is_one_line() {
+    let raw = |text: &str| RawValue::from_string(text.to_owned()).expect("it is JSON");
+
+    assert_eq!(encode(&raw("[1, 2]")).as_deref(), Ok("[1, 2]"));
+    assert!(encode(&raw("[1,\n2]")).is_err());
 }
