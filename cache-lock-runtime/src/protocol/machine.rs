@@ -125,8 +125,8 @@ impl Machine<'_> {
     /// can share a script with those of the set's other locks. The first such request creates their
     /// common `token`.
     ///
-    /// During a yield, the waiter is refused. Its caller then waits for this lock like any other,
-    /// which leaves it free until the yield ends.
+    /// During a yield, the waiter is refused. Its caller then requests this lock like any other,
+    /// and so waits for the end of the yield if it has the time.
     pub(crate) fn join_set(
         &mut self,
         waiter: &Arc<Waiter>,
