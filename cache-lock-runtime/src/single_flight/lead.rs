@@ -26,8 +26,9 @@ use crate::{
         scope,
     },
     types::{
-        error::{LockError, LostReason},
+        error::{BackendError, LockError, LostReason},
         fence::FencingToken,
+        kind::Lane,
         options::{OnLost, Settings},
         waiter::Refusal,
     },
@@ -85,12 +86,26 @@ where
             (Some(Refusal::Backend(error)), _) => {
                 LockError::backend(key, waited, self.manager.backend.store.locate(key, error))
             }
-            (None, Some(error)) => error,
-            _ => {
+            (None, Some(error)) => self.since_the_start(error),
+            _ => self.failed_write().unwrap_or_else(|| {
                 log::debug!(%key, ?waited, "single flight contended");
                 LockError::contended(key.clone(), waited)
-            }
+            }),
         }
+    }
+
+    /// The error of an earlier call that keeps the lock while it retries its write. That call has
+    /// finished computing, so a timeout behind it is due to the outage, and is no contention.
+    fn failed_write(&self) -> Option<LockError> {
+        if self.plan.local {
+            return None;
+        }
+
+        let key = &self.id.key;
+        let leases = self.manager.queues.leases(key, Lane::Exclusive);
+        let error = leases.iter().find_map(|lease| lease.failed_write.get())?;
+
+        Some(LockError::backend(key, self.started.elapsed(), BackendError::clone(error)))
     }
 
     /// Computes, unless the value is recorded.
@@ -186,7 +201,9 @@ where
             }
             Err(error) => {
                 leader.trouble(&error);
-                Err(self.since_the_start(error))
+
+                let outage = if error.is_contended() { self.failed_write() } else { None };
+                Err(outage.unwrap_or_else(|| self.since_the_start(error)))
             }
         }
     }

@@ -27,7 +27,8 @@ simulated! {
         server_that_comes_back_serves_waiters,
         dead_server_is_named,
         outage_that_has_ended_is_not_named,
-        outage_is_named_before_the_leader_gives_up;
+        outage_is_named_before_the_leader_gives_up,
+        follower_reports_its_own_wait;
 }
 
 const SOON: Duration = Duration::from_millis(50);
@@ -242,6 +243,25 @@ async fn outage_is_named_before_the_leader_gives_up() {
         matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))),
         "{outcome:?}"
     );
+
+    leader.abort();
+}
+
+/// The follower's error is that of the leader's last read.
+async fn follower_reports_its_own_wait() {
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    store.server().expect("it is on Redis").kill();
+
+    let work = Work::that_is_done();
+    let leader = tokio::spawn(call(locks.clone(), RECORDED, work.clone()));
+    sleep(2 * ATTEMPT).await;
+
+    let outcome = call(locks, RECORDED.lock(PATIENT.timeout(SOON)), work).await;
+    let Err(SingleFlightError::Lock(LockError::Backend { waited, .. })) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert_eq!(waited, SOON);
 
     leader.abort();
 }
