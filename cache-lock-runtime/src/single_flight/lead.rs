@@ -26,9 +26,8 @@ use crate::{
         scope,
     },
     types::{
-        error::{BackendError, LockError, LostReason},
+        error::{LockError, LostReason},
         fence::FencingToken,
-        kind::Lane,
         options::{OnLost, Settings},
         waiter::Refusal,
     },
@@ -87,25 +86,11 @@ where
                 LockError::backend(key, waited, self.manager.backend.store.locate(key, error))
             }
             (None, Some(error)) => self.since_the_start(error),
-            _ => self.failed_write().unwrap_or_else(|| {
+            _ => {
                 log::debug!(%key, ?waited, "single flight contended");
                 LockError::contended(key.clone(), waited)
-            }),
+            }
         }
-    }
-
-    /// The error of an earlier call that keeps the lock while it retries its write. That call has
-    /// finished computing, so a timeout behind it is due to the outage, and is no contention.
-    fn failed_write(&self) -> Option<LockError> {
-        if self.plan.local {
-            return None;
-        }
-
-        let key = &self.id.key;
-        let leases = self.manager.queues.leases(key, Lane::Exclusive);
-        let error = leases.iter().find_map(|lease| lease.failed_write.get())?;
-
-        Some(LockError::backend(key, self.started.elapsed(), BackendError::clone(error)))
     }
 
     /// Computes, unless the value is recorded.
@@ -201,9 +186,7 @@ where
             }
             Err(error) => {
                 leader.trouble(&error);
-
-                let outage = if error.is_contended() { self.failed_write() } else { None };
-                Err(outage.unwrap_or_else(|| self.since_the_start(error)))
+                Err(self.since_the_start(error))
             }
         }
     }
