@@ -23,6 +23,7 @@ simulated! {
         lock_is_free_right_after_its_forced_release;
     alone:
         reader_is_admitted_while_a_forced_release_is_verified,
+        forced_release_refuses_no_reader_whose_check_is_pending,
         reader_after_a_lost_share_needs_one_request,
         waiting_writer_keeps_readers_out_of_a_new_share,
         dropped_lock_is_free_before_the_server_knows_the_release,
@@ -77,6 +78,28 @@ async fn reader_is_admitted_while_a_forced_release_is_verified() {
     sleep(ms(1)).await;
 
     let _next = locks.acquire_read("page", &ONCE).await.expect("no writer waits");
+}
+
+async fn forced_release_refuses_no_reader_whose_check_is_pending() {
+    let store = TestStore::redis();
+    let (locks, operator) = (warm_manager(&store).await, warm_manager(&store).await);
+
+    // The reader arrives at each moment of the forced release in turn.
+    for half_trips in 0..10 {
+        let key = format!("page-{half_trips}");
+        let _first = locks.acquire_read(&*key, &ONCE).await.expect("it is free");
+        let _second = locks.acquire_read(&*key, &ONCE).await.expect("it is shared");
+        sleep(ms(200)).await;
+
+        let reader = async {
+            sleep(ROUND_TRIP * half_trips / 2).await;
+            locks.acquire_read(&*key, &ONCE).await
+        };
+        let (forced, read) = tokio::join!(operator.force_release(&*key), reader);
+
+        forced.expect("the server replies");
+        assert!(read.is_ok(), "after {half_trips} half round trips: {read:?}");
+    }
 }
 
 async fn reader_after_a_lost_share_needs_one_request() {
