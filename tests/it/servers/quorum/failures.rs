@@ -15,6 +15,7 @@ use crate::common::{
     log::Log,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, SHORT_LEASE, loss, release, url_of},
+    timing::warm_up,
 };
 
 simulated! {
@@ -31,6 +32,7 @@ simulated! {
         unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it,
         holder_reports_an_extension_that_one_server_has_missed,
         vote_that_arrives_after_its_release_is_taken_back,
+        refused_vote_is_neither_released_nor_taken_back,
         late_release_is_reported_although_one_server_still_has_the_record;
 }
 
@@ -299,6 +301,29 @@ async fn consecutive_configurations_exclude_each_other() {
             release(guard).await;
             wait_until_free(&servers).await;
         }
+    }
+}
+
+async fn refused_vote_is_neither_released_nor_taken_back() {
+    for setting in ["maxmemory", "min-replicas-to-write"] {
+        let servers = servers();
+        let locks = manager(&servers).await;
+        warm_up(&locks).await;
+
+        // The call fails only once both have replied, so it knows the outcome of both votes.
+        let refusing = &servers[..2];
+        for server in refusing {
+            server.cli(&["CONFIG", "SET", setting, "1"]);
+            server.cli(&["CONFIG", "RESETSTAT"]);
+        }
+
+        locks.acquire(KEY, &ONCE).await.expect_err("a majority refuses writes");
+        sleep(ms(100)).await;
+
+        for server in refusing {
+            assert_eq!(server.calls("EVALSHA") + server.calls("EVAL"), 1, "with {setting}");
+        }
+        assert!(!has_lock(&servers[2]), "with {setting}");
     }
 }
 

@@ -12,7 +12,12 @@
 -- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, 0}, or {BUSY, remaining
 -- milliseconds, the start of the rival's record, 0}.
 
-if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
+-- A server that refuses the write must not abort the script, or the vote would be taken back.
+local set_reply = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
+if set_reply and set_reply.err then
+  return set_reply
+end
+if not set_reply then
   local rival = redis.pcall('GET', KEYS[1])
   return type(rival) == 'table' and rival or {BUSY, redis.call('PTTL', KEYS[1]), rival:sub(1, 256), 0}
 end
