@@ -65,21 +65,17 @@ impl Machine<'_> {
         }
     }
 
-    /// A demand comes from a writer or from a forced release. The readers that wait for a check must
-    /// not be refused for the latter, so a new check decides for them.
+    /// A demand comes from a writer or from a forced release. No reader may be refused for the
+    /// latter, so a new check decides. The reply to one in flight may be older, and no longer counts.
     pub(super) fn on_demand_for_share(&mut self) {
         let Phase::Holding(tenure) = &mut self.queue.phase else { return };
-        if tenure.cohort.others || !matches!(tenure.check, Check::Sent(_)) {
-            return self.on_bar();
-        }
 
         tenure.cohort.others = true;
         tenure.check = Check::Due(self.env.now);
-        self.queue.refusal = Some(self.busy());
         self.check_share();
     }
 
-    /// A writer waits. The reply to a check that is in flight may be older, so it no longer counts.
+    /// The server has replied that a writer waits.
     fn on_bar(&mut self) {
         if let Phase::Holding(tenure) = &mut self.queue.phase {
             tenure.cohort.others = true;
