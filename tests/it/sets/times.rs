@@ -21,6 +21,7 @@ simulated! {
         leases_are_extended_at_completion,
         max_hold_counts_from_completion;
     alone:
+        lock_that_ends_during_the_wait_is_not_reported_as_lost,
         set_that_is_acquired_lock_by_lock_ends_with_its_timeout;
 }
 
@@ -88,6 +89,32 @@ async fn max_hold_counts_from_completion(store: TestStore) {
 
     let held = complete.elapsed();
     assert!((most - drift(lease) - COMPLETING..=most).contains(&held), "lost after {held:?}");
+}
+
+/// `Lost` would tell the caller that its body may have taken effect.
+async fn lock_that_ends_during_the_wait_is_not_reported_as_lost() {
+    let store = TestStore::redis();
+    let (here, there) = (store.manager().await, store.manager().await);
+    let options = PATIENT.timeout(WAIT).expire(ms(600)).max_hold(ms(600));
+
+    // The second lock becomes free at each moment just before the timeout in turn.
+    for half_trips in 0..12 {
+        let keys = [1, 2].map(|id| account(id).part(half_trips));
+        let taken = there.acquire(&keys[1], &PATIENT).await.expect("free");
+
+        let free_later = async {
+            sleep(WAIT - ROUND_TRIP * half_trips / 2).await;
+            release(taken).await;
+        };
+        let (set, ()) = tokio::join!(biased; here.acquire_all(keys, &options), free_later);
+
+        match set {
+            Ok(set) => assert!(!set.is_lost(), "{half_trips} half round trips early"),
+            Err(error) => {
+                assert!(error.is_contended(), "{half_trips} half round trips early: {error}")
+            }
+        }
+    }
 }
 
 /// tokio makes a task yield after a number of calls that need not wait, and the caller may be
