@@ -30,7 +30,6 @@ impl Machine<'_> {
     pub(super) fn on_share_acquired(&mut self, mut tenure: Tenure) {
         let expire = tenure.expire;
         let requested_at = tenure.cohort.requested_at;
-        let is_barred = tenure.cohort.others;
 
         self.end_contention();
         tenure.check = Check::Due(self.env.now);
@@ -42,9 +41,6 @@ impl Machine<'_> {
             holding => self.queue.phase = holding,
         }
 
-        if is_barred {
-            self.on_bar();
-        }
         self.check_share();
     }
 
@@ -75,7 +71,7 @@ impl Machine<'_> {
         self.check_share();
     }
 
-    /// The server has replied that a writer waits.
+    /// A check has found that a writer waits.
     fn on_bar(&mut self) {
         if let Phase::Holding(tenure) = &mut self.queue.phase {
             tenure.cohort.others = true;

@@ -48,6 +48,20 @@ fn only_the_check_after_a_demand_refuses_a_reader() {
 }
 
 #[test]
+fn demand_before_the_share_refuses_no_reader() {
+    let mut key = Key { lane: Lane::Read, ..Key::new() };
+    let reader = waiter_with(EXPIRE, EXPIRE, false);
+    key.at(START, |machine| machine.join(&reader));
+
+    let token = key.request().token;
+    key.at(START, |machine| machine.on_demand(token.clone()));
+    key.at(START, |machine| machine.on_response(&token, Ok(acquired_at_start(TokenRange::NONE))));
+
+    let single_try = try_once(&mut key, START);
+    assert!(single_try.take_handed().is_none() && !is_refused(&single_try));
+}
+
+#[test]
 fn demand_during_a_check_refuses_no_reader() {
     let (mut key, _reader, token) = reading();
     let before = try_once(&mut key, LATER);
