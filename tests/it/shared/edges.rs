@@ -24,6 +24,7 @@ simulated! {
     alone:
         reader_is_admitted_while_a_forced_release_is_verified,
         forced_release_refuses_no_reader_whose_check_is_pending,
+        forced_release_just_before_a_release_is_counted,
         reader_after_a_lost_share_needs_one_request,
         waiting_writer_keeps_readers_out_of_a_new_share,
         dropped_lock_is_free_before_the_server_knows_the_release,
@@ -99,6 +100,31 @@ async fn forced_release_refuses_no_reader_whose_check_is_pending() {
 
         forced.expect("the server replies");
         assert!(read.is_ok(), "after {half_trips} half round trips: {read:?}");
+    }
+}
+
+/// The forced release's demand arrives when the next reader has a request under another token.
+async fn forced_release_just_before_a_release_is_counted() {
+    let store = TestStore::redis();
+    let (locks, operator) = (warm_manager(&store).await, warm_manager(&store).await);
+
+    // The first reader leaves at each moment of the forced release in turn.
+    for half_trips in 0..10 {
+        let key = format!("page-{half_trips}");
+        let first = locks.acquire_read(&*key, &ONCE).await.expect("it is free");
+        let lost_before = locks.stats().lost;
+
+        let readers = async {
+            sleep(ROUND_TRIP * half_trips / 2).await;
+            drop(first);
+            locks.acquire_read(&*key, &ONCE).await.expect("no writer waits")
+        };
+        let (forced, second) = tokio::join!(operator.force_release(&*key), readers);
+        drop(second);
+        sleep(ms(100)).await;
+
+        let revoked = u64::from(forced.expect("the server replies").is_some());
+        assert_eq!(locks.stats().lost - lost_before, revoked, "after {half_trips} half trips");
     }
 }
 

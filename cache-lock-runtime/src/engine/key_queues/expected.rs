@@ -40,8 +40,10 @@ impl Expected {
     }
 
     pub(super) fn add_request(&mut self, token: &OwnerToken) {
-        if let Some(record) = self.find(token) {
-            record.requests += 1;
+        match self.find(token) {
+            Some(record) => record.requests += 1,
+            // An earlier entry of this key may still expect the record.
+            None => token.note_uncounted_release(),
         }
     }
 
@@ -60,7 +62,7 @@ impl Expected {
             return false;
         };
 
-        let is_lost = Instant::now() < record.until && !token.is_forgotten();
+        let is_lost = Instant::now() < record.until && !token.has_uncounted_release();
         self.remove(token);
         is_lost
     }

@@ -57,7 +57,7 @@ pub(super) struct Written {
     random: u64,
     purpose: Purpose,
     pub(super) text: String,
-    is_forgotten: AtomicBool,
+    has_uncounted_release: AtomicBool,
     is_release_failing: AtomicBool,
 }
 
@@ -75,7 +75,7 @@ impl Written {
             random,
             purpose,
             text,
-            is_forgotten: AtomicBool::new(false),
+            has_uncounted_release: AtomicBool::new(false),
             is_release_failing: AtomicBool::new(false),
         })
     }
@@ -110,15 +110,15 @@ impl OwnerToken {
         }
     }
 
-    /// Notes a further release of the token, which may overtake that of its holder.
-    pub(crate) fn forget(&self) {
+    /// Notes a release that the key's expected records do not know. It may overtake the holder's.
+    pub(crate) fn note_uncounted_release(&self) {
         if let Some(written) = self.written() {
-            written.is_forgotten.store(true, Ordering::SeqCst);
+            written.has_uncounted_release.store(true, Ordering::SeqCst);
         }
     }
 
-    pub(crate) fn is_forgotten(&self) -> bool {
-        self.written().is_some_and(|written| written.is_forgotten.load(Ordering::SeqCst))
+    pub(crate) fn has_uncounted_release(&self) -> bool {
+        self.written().is_some_and(|written| written.has_uncounted_release.load(Ordering::SeqCst))
     }
 
     /// A release of the token has failed, and is being retried.
