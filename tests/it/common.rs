@@ -4,6 +4,7 @@
 pub(crate) mod chain;
 pub(crate) mod child;
 pub(crate) mod log;
+pub(crate) mod min_replicas;
 pub(crate) mod monitor;
 pub(crate) mod poll;
 pub(crate) mod simulated;

@@ -5,6 +5,7 @@ use test_support::{Direction, Fault, Proxy, RedisServer};
 use tokio::time::sleep;
 
 use crate::common::{
+    min_replicas::ignores_min_replicas,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT},
     timing::warm_up,
@@ -31,6 +32,10 @@ async fn manager(server: &RedisServer) -> LockManager {
 
 async fn waiter_that_times_out_causes_only_a_few_retries() {
     let server = RedisServer::start();
+    if ignores_min_replicas(&server) {
+        return;
+    }
+
     let (holder, waiter) = (manager(&server).await, manager(&server).await);
 
     // The record expires during the fault, so each release tries to grant the lock.
@@ -64,6 +69,10 @@ async fn behind_a_proxy(server: &RedisServer) -> (Proxy, LockManager) {
 
 async fn unanswered_acquisition_is_taken_back_within_a_second_of_the_recovery() {
     let server = RedisServer::start();
+    if ignores_min_replicas(&server) {
+        return;
+    }
+
     let (proxy, locks) = behind_a_proxy(&server).await;
 
     proxy.set(Direction::Replies, Fault::Swallow);
@@ -101,6 +110,10 @@ async fn new_connection_ends_the_pause_of_a_release_at_any_moment() {
 
 async fn key_is_free_within_a_second_of_the_recovery() {
     let server = RedisServer::start();
+    if ignores_min_replicas(&server) {
+        return;
+    }
+
     let locks = manager(&server).await;
 
     for outage in (7000..11_000).step_by(330) {

@@ -91,7 +91,7 @@ async fn max_hold_counts_from_completion(store: TestStore) {
     assert!((most - drift(lease) - COMPLETING..=most).contains(&held), "lost after {held:?}");
 }
 
-/// `Lost` would tell the caller that its body may have taken effect.
+/// `Lost` would mean that the body may have taken effect.
 async fn lock_that_ends_during_the_wait_is_not_reported_as_lost() {
     let store = TestStore::redis();
     let (here, there) = (store.manager().await, store.manager().await);

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::common::{
     log::Log,
+    min_replicas::ignores_min_replicas,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, SHORT_LEASE, loss, release, url_of},
     timing::warm_up,
@@ -307,6 +308,10 @@ async fn consecutive_configurations_exclude_each_other() {
 async fn refused_vote_is_neither_released_nor_taken_back() {
     for setting in ["maxmemory", "min-replicas-to-write"] {
         let servers = servers();
+        if setting == "min-replicas-to-write" && ignores_min_replicas(&servers[0]) {
+            continue;
+        }
+
         let locks = manager(&servers).await;
         warm_up(&locks).await;
 
