@@ -8,6 +8,7 @@ mod exclusion;
 mod fencing;
 mod kept;
 mod kept_in_outage;
+mod late_start;
 mod lease;
 mod migration;
 mod names;

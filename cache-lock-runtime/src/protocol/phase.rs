@@ -44,6 +44,12 @@ impl Phase {
         }
     }
 
+    /// Whether the manager holds the lock for a lease whose end has not been recorded.
+    pub(super) fn has_active_lease(&self) -> bool {
+        let Self::Holding(tenure) = self else { return false };
+        tenure.leases().any(|lease| lease.state().is_active())
+    }
+
     /// Whether the manager is leaving the lock free for other clients.
     pub(super) fn is_yielding(&self, now: Instant) -> bool {
         match self {

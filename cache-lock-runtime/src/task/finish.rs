@@ -10,7 +10,7 @@ use super::{
     release_unused,
 };
 use crate::{
-    api::body::Guards,
+    api::body::{Guards, leases},
     driver::Driver,
     engine::{reentry::Reentry, scope},
     types::{
@@ -36,6 +36,13 @@ where
         release_unused(guard);
         return Err(LockError::NoRuntime);
     };
+
+    // The task may never start, so until it has, a shutdown must be free to release the locks.
+    if first(&guard).reentry().is_none() {
+        for lease in leases(&guard) {
+            lease.mark_idle();
+        }
+    }
 
     guard.detach();
     let enclosing: Vec<_> = scope::enclosing().iter().filter_map(Reentry::for_task).collect();

@@ -65,7 +65,7 @@ fn caller_whose_entry_goes_gets_another() {
         move || {
             let acquired =
                 queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
-            queues.end(&acquired, true, Instant::now());
+            queues.end(&acquired, Instant::now());
             acquired.entry
         }
     });
@@ -107,15 +107,15 @@ fn caller_that_joins_closed_queues_is_refused() {
     assert_eq!(queues.len(), 0);
 }
 
-/// The holder's thread was delayed between ending its lease and locking the key.
+/// The holder releases its lease before the thread that has found the loss can end it.
 #[test]
 fn loss_that_is_found_while_the_section_ends_counts_once() {
     let queues = queues();
     let held = queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
 
-    let in_time = held.lease.release(Instant::now());
+    held.lease.release(Instant::now());
     queues.record_is_gone(&key(), &held.lease.owner);
-    queues.end(&held, in_time, Instant::now());
+    queues.end(&held, Instant::now());
 
     assert_eq!(queues.counts.stats().lost, 1);
 }

@@ -8,11 +8,25 @@ use loom::{
 };
 
 use self::state::{AtomicState, State};
-use super::LostReason;
+use super::{Instant, LostReason};
 
 #[expect(clippy::duplicate_mod, reason = "this copy imports loom's atomics")]
 #[path = "state.rs"]
 mod state;
+
+const EARLY: Instant = Instant::from_nanos(999);
+const DEADLINE: Instant = Instant::from_nanos(1000);
+const RENEWED: Instant = Instant::from_nanos(2000);
+
+fn state_at(state: &AtomicState, now: Instant) -> State {
+    state.at(now, || LostReason::Expired, || ())
+}
+
+/// As `Lease::on_extended` does for a renewal and for `extend`. Its thread has read the clock just
+/// before the deadline.
+fn renew(state: &AtomicState) -> bool {
+    state_at(state, EARLY).is_active() && state.extend(RENEWED)
+}
 
 fn spawn<T: 'static>(
     state: &Arc<AtomicState>,
@@ -25,9 +39,9 @@ fn spawn<T: 'static>(
 #[test]
 fn exactly_one_of_release_and_loss_ends_a_lease() {
     loom::model(|| {
-        let state = Arc::new(AtomicState::new());
+        let state = Arc::new(AtomicState::new(DEADLINE));
         let loss = spawn(&state, |state| state.lose(LostReason::Gone));
-        let is_released = state.release();
+        let is_released = state.release(EARLY);
 
         assert_ne!(is_released, loss.join().expect("no panic"));
         let end = if is_released { State::Released } else { State::Lost(LostReason::Gone) };
@@ -38,10 +52,10 @@ fn exactly_one_of_release_and_loss_ends_a_lease() {
 #[test]
 fn shutdown_does_not_revive_a_lease() {
     loom::model(|| {
-        let state = Arc::new(AtomicState::new());
+        let state = Arc::new(AtomicState::new(DEADLINE));
         let shutdown = spawn(&state, AtomicState::drain);
         let loss = spawn(&state, |state| state.lose(LostReason::Expired));
-        let is_released = state.release();
+        let is_released = state.release(EARLY);
         assert!(!state.get().is_active());
 
         let [has_drained, is_lost] = [shutdown, loss].map(|other| other.join().expect("no panic"));
@@ -54,7 +68,7 @@ fn shutdown_does_not_revive_a_lease() {
 #[test]
 fn holder_sees_one_reason_for_a_loss() {
     loom::model(|| {
-        let state = Arc::new(AtomicState::new());
+        let state = Arc::new(AtomicState::new(DEADLINE));
         let loss = spawn(&state, |state| state.lose(LostReason::Gone));
         state.drain();
         let first = state.get().lost_reason();
@@ -69,7 +83,7 @@ fn holder_sees_one_reason_for_a_loss() {
 #[test]
 fn shutdown_does_not_release_the_lock_under_a_running_body() {
     loom::model(|| {
-        let state = Arc::new(AtomicState::new());
+        let state = Arc::new(AtomicState::new(DEADLINE));
         let resource = Arc::new(UnsafeCell::new(()));
 
         let of_body = Arc::clone(&resource);
@@ -82,7 +96,7 @@ fn shutdown_does_not_release_the_lock_under_a_running_body() {
 
         // As `Core::release_stopped` does, after which the next holder runs.
         state.drain();
-        if !state.is_busy() && state.release() {
+        if !state.is_busy() && state.release(EARLY) {
             resource.with_mut(drop);
         }
 
@@ -93,7 +107,7 @@ fn shutdown_does_not_release_the_lock_under_a_running_body() {
 #[test]
 fn transition_keeps_a_running_body_marked() {
     loom::model(|| {
-        let state = Arc::new(AtomicState::new());
+        let state = Arc::new(AtomicState::new(DEADLINE));
         let shutdown = spawn(&state, AtomicState::drain);
         let busy = state.busy();
         shutdown.join().expect("no panic");
@@ -101,5 +115,79 @@ fn transition_keeps_a_running_body_marked() {
 
         drop(busy);
         assert_eq!((state.get(), state.is_busy()), (State::Draining, false));
+    });
+}
+
+#[test]
+fn renewal_does_not_revive_a_lease_that_was_seen_expired() {
+    loom::model(|| {
+        let state = Arc::new(AtomicState::new(DEADLINE));
+        let renewal = spawn(&state, renew);
+        let seen = state_at(&state, DEADLINE);
+
+        let is_renewed = renewal.join().expect("no panic");
+        assert_eq!(seen.is_active(), is_renewed);
+        assert_eq!(state_at(&state, DEADLINE), seen);
+    });
+}
+
+#[test]
+fn exactly_one_thread_reports_an_expiry() {
+    let is_reported = |state: &AtomicState| {
+        let mut is_reported = false;
+        state.at(DEADLINE, || LostReason::Expired, || is_reported = true);
+        is_reported
+    };
+
+    loom::model(move || {
+        let state = Arc::new(AtomicState::new(DEADLINE));
+        let other = spawn(&state, is_reported);
+
+        assert_ne!(is_reported(&state), other.join().expect("no panic"));
+    });
+}
+
+/// The next section may get the rest of the tenure, which ends with this deadline.
+#[test]
+fn renewal_does_not_move_the_deadline_of_a_released_lease() {
+    loom::model(|| {
+        let state = Arc::new(AtomicState::new(DEADLINE));
+        let renewal = spawn(&state, renew);
+        let in_time = state.release(DEADLINE);
+        let deadline = state.deadline();
+
+        let is_renewed = renewal.join().expect("no panic");
+        assert_eq!(in_time, is_renewed);
+        assert_eq!((state.get(), state.deadline()), (State::Released, deadline));
+    });
+}
+
+#[test]
+fn renewal_continues_during_a_shutdown_unless_the_lease_was_seen_expired() {
+    loom::model(|| {
+        let state = Arc::new(AtomicState::new(DEADLINE));
+        let renewal = spawn(&state, renew);
+
+        let _busy = state.busy();
+        state.drain();
+        let seen = state_at(&state, DEADLINE);
+
+        let is_renewed = renewal.join().expect("no panic");
+        let end = if is_renewed { State::Draining } else { State::Lost(LostReason::ShutDown) };
+        assert_eq!((seen, state_at(&state, DEADLINE), state.is_busy()), (end, end, true));
+    });
+}
+
+#[test]
+fn shorter_extension_does_not_undo_a_longer_one() {
+    const LONGER: Instant = Instant::from_nanos(3000);
+
+    loom::model(|| {
+        let state = Arc::new(AtomicState::new(DEADLINE));
+        let renewal = spawn(&state, renew);
+        assert!(state.extend(LONGER));
+
+        assert!(renewal.join().expect("no panic"));
+        assert_eq!(state.deadline(), LONGER);
     });
 }

@@ -1,17 +1,25 @@
-//! The state of a lease, and its transitions.
+//! The state of a lease and its deadline, and their transitions.
 //!
 //! ```text
-//! Held --release--> Released
-//!  | +---lose-----> Lost(reason)
-//!  +-----drain----> Draining --release or lose--> Lost(ShutDown)
+//! Held --release-------> Released
+//!  | +---lose or expire-> Lost(reason)
+//!  +-----drain---------> Draining --release, lose or expire--> Lost(ShutDown)
 //! ```
 //!
-//! The holder, the renewer and a shutdown change the state from different threads. It is one atomic
-//! byte, so exactly one of them ends the lease. `loom_tests.rs` checks these races.
+//! The holder, the renewer, other callers and a shutdown use a lease from different threads, and
+//! any of them may stall between two steps. So the state and the deadline are one atomic value, and
+//! two rules hold:
+//!
+//! - Exactly one thread ends the lease.
+//! - A thread that finds the deadline passed [records the loss](AtomicState::at) before it can act
+//!   on it, and an ended lease is never [extended](AtomicState::extend). So a renewal that has
+//!   stalled cannot revive a lease whose lock has gone to the next caller.
+//!
+//! `loom_tests.rs` checks these races.
 
 use super::{
-    LostReason,
-    atomic::{AtomicU8, Ordering},
+    Instant, LostReason,
+    atomic::{AtomicU64, Ordering},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,78 +59,169 @@ const STATES: [State; 7] = [
     State::Lost(LostReason::ShutDown),
 ];
 
-/// Set while a body runs that cannot be stopped. It shares the state's byte, so either a body sees
+/// The bits of that index.
+const STATE: u64 = 0b0111;
+
+/// Set while a body runs that cannot be stopped. It shares the state's value, so either a body sees
 /// the shutdown, or the shutdown sees the body.
-const BUSY: u8 = 0x80;
+const BUSY: u64 = 0b1000;
+
+/// The bits from here on count the nanoseconds by which the first deadline has been extended. They
+/// last for 36 years.
+const EXTENSION_SHIFT: u32 = 4;
 
 #[derive(Debug)]
-pub(crate) struct AtomicState(AtomicU8);
+pub(crate) struct AtomicState {
+    first_deadline: Instant,
+    bits: AtomicU64,
+}
 
 /// Marks a lease as busy until it is dropped.
 pub(crate) struct Busy<'a>(&'a AtomicState);
 
+/// The deadline.
 impl AtomicState {
-    pub(crate) fn new() -> Self {
-        Self(AtomicU8::new(encode(State::Held)))
+    pub(crate) fn new(deadline: Instant) -> Self {
+        Self { first_deadline: deadline, bits: AtomicU64::new(encode(State::Held)) }
     }
 
+    pub(crate) fn deadline(&self) -> Instant {
+        self.deadline_in(self.load())
+    }
+
+    /// The state at `now`, which must be a time that the clock has shown. If the deadline has
+    /// passed, this ends the lease for `reason`, and then calls `on_expiry`.
+    #[inline]
+    pub(crate) fn at(
+        &self,
+        now: Instant,
+        reason: impl Fn() -> LostReason,
+        on_expiry: impl FnOnce(),
+    ) -> State {
+        let bits = self.load();
+        if now < self.deadline_in(bits) {
+            return decode(bits);
+        }
+
+        self.expire(now, reason, on_expiry)
+    }
+
+    /// Checks the deadline again, since a renewal may have moved it meanwhile.
+    #[cold]
+    fn expire(
+        &self,
+        now: Instant,
+        reason: impl Fn() -> LostReason,
+        on_expiry: impl FnOnce(),
+    ) -> State {
+        let expired = self.update(|bits| {
+            if now < self.deadline_in(bits) {
+                return None;
+            }
+            ended(bits, State::Lost(reason()))
+        });
+
+        match expired {
+            Ok(_) => {
+                on_expiry();
+                self.get()
+            }
+            Err(unchanged) => decode(unchanged),
+        }
+    }
+
+    /// Moves the deadline to `until`, unless it is later already. Returns false if the lease has
+    /// ended.
+    pub(crate) fn extend(&self, until: Instant) -> bool {
+        let nanoseconds = until.as_nanos().saturating_sub(self.first_deadline.as_nanos());
+        let extension = nanoseconds.min(u64::MAX >> EXTENSION_SHIFT) << EXTENSION_SHIFT;
+
+        let extended = |bits: u64| bits.max(extension | (bits & (STATE | BUSY)));
+        self.update(|bits| decode(bits).is_active().then(|| extended(bits))).is_ok()
+    }
+
+    fn deadline_in(&self, bits: u64) -> Instant {
+        Instant::from_nanos(self.first_deadline.as_nanos().saturating_add(bits >> EXTENSION_SHIFT))
+    }
+}
+
+/// The state.
+impl AtomicState {
+    /// The state as it was last recorded. The deadline may have passed since.
     pub(crate) fn get(&self) -> State {
-        decode(self.0.load(Ordering::SeqCst))
+        decode(self.load())
     }
 
-    /// Returns false if the lease had already ended.
-    pub(crate) fn release(&self) -> bool {
-        self.end(State::Released)
+    /// Returns false if the lease had already ended, or had expired by `now`.
+    pub(crate) fn release(&self, now: Instant) -> bool {
+        let released = self.update(|bits| ended(bits, State::Released));
+        released.is_ok_and(|before| now < self.deadline_in(before))
     }
 
     /// Returns false if the lease had already ended.
     pub(crate) fn lose(&self, reason: LostReason) -> bool {
-        self.end(State::Lost(reason))
+        self.update(|bits| ended(bits, State::Lost(reason))).is_ok()
     }
 
     /// Returns false unless the lease was held.
     pub(crate) fn drain(&self) -> bool {
-        self.change(|state| (state == State::Held).then_some(State::Draining))
+        let is_held = |bits| decode(bits) == State::Held;
+        self.update(|bits| is_held(bits).then(|| with_state(bits, State::Draining))).is_ok()
     }
 
     /// A body must call this before it checks the state.
     pub(crate) fn busy(&self) -> Busy<'_> {
-        self.0.fetch_or(BUSY, Ordering::SeqCst);
+        self.mark_busy();
         Busy(self)
     }
 
+    /// Returns false if the lease was busy already.
+    pub(crate) fn mark_busy(&self) -> bool {
+        self.bits.fetch_or(BUSY, Ordering::SeqCst) & BUSY == 0
+    }
+
+    pub(crate) fn mark_idle(&self) {
+        self.bits.fetch_and(!BUSY, Ordering::Release);
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
-        self.0.load(Ordering::SeqCst) & BUSY != 0
+        self.load() & BUSY != 0
     }
 
-    fn end(&self, end: State) -> bool {
-        self.change(|state| match state {
-            State::Held => Some(end),
-            // The holder has already seen this reason.
-            State::Draining => Some(State::Lost(LostReason::ShutDown)),
-            State::Lost(_) | State::Released => None,
-        })
+    fn load(&self) -> u64 {
+        self.bits.load(Ordering::SeqCst)
     }
 
-    fn change(&self, next: impl Fn(State) -> Option<State>) -> bool {
-        let next_bits = |bits| {
-            let state = next(decode(bits))?;
-            Some(encode(state) | (bits & BUSY))
-        };
-        self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next_bits).is_ok()
+    /// Returns the previous bits, as an error if `next` has left them unchanged.
+    fn update(&self, next: impl FnMut(u64) -> Option<u64>) -> Result<u64, u64> {
+        self.bits.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next)
     }
 }
 
 impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        self.0.0.fetch_and(!BUSY, Ordering::Release);
+        self.0.mark_idle();
     }
 }
 
-fn encode(state: State) -> u8 {
-    STATES.iter().position(|known| *known == state).expect("no other reason ends a lease") as u8
+/// Returns `None` if the lease has already ended.
+fn ended(bits: u64, end: State) -> Option<u64> {
+    match decode(bits) {
+        State::Held => Some(with_state(bits, end)),
+        // The holder has already seen this reason.
+        State::Draining => Some(with_state(bits, State::Lost(LostReason::ShutDown))),
+        State::Lost(_) | State::Released => None,
+    }
 }
 
-fn decode(bits: u8) -> State {
-    STATES[usize::from(bits & !BUSY)]
+fn with_state(bits: u64, state: State) -> u64 {
+    (bits & !STATE) | encode(state)
+}
+
+fn encode(state: State) -> u64 {
+    STATES.iter().position(|known| *known == state).expect("no other reason ends a lease") as u64
+}
+
+fn decode(bits: u64) -> State {
+    STATES[(bits & STATE) as usize]
 }
