@@ -28,8 +28,29 @@ impl<T> Slot<T> {
     /// Replaces a value that was not taken yet.
     pub(crate) fn put(&self, value: T) {
         let filled = State { value: Some(value), waker: None };
-        let State { waker, .. } = mem::replace(&mut *self.0.lock(), filled);
+        let previous = mem::replace(&mut *self.0.lock(), filled);
+        wake_all(previous.waker);
+    }
+
+    /// Does nothing if a value was not taken yet.
+    #[cfg(feature = "redis")]
+    pub(crate) fn put_if_empty(&self, value: T) {
+        let mut state = self.0.lock();
+        if state.value.is_some() {
+            return;
+        }
+
+        state.value = Some(value);
+        let waker = state.waker.take();
+        drop(state);
+
         wake_all(waker);
+    }
+
+    /// Takes the waker that a dropped future has left behind.
+    #[cfg(feature = "redis")]
+    pub(crate) fn take_waker(&self) -> Option<Waker> {
+        self.0.lock().waker.take()
     }
 
     pub(crate) fn try_take(&self) -> Option<T> {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use cache_lock::{LockKey, LockManager};
-use test_support::{Direction, Fault, Proxy, RedisServer};
+use test_support::{Direction, Fault, LONG_LEASE, Proxy, RedisServer};
 
 use crate::common::store::PATIENT;
 use crate::common::{
@@ -63,4 +63,22 @@ async fn wakers_that_panic_end_no_connection() {
     wait_until_clean(&server).await;
     // The manager's thread may have opened its own connection meanwhile.
     assert!(proxy.accepted() <= connections + 1, "no connection has ended");
+}
+
+/// The link would otherwise drop the waker under its mutex, once it gets to the request.
+#[tokio::test]
+async fn dropped_call_leaves_no_waker_in_the_queue() {
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    proxy.set(Direction::Replies, Fault::Hold);
+    let builder = LockManager::builder().attempt_timeout(LONG_LEASE / 10);
+    let locks = builder.connect_lazy(&server.url_through(proxy.port())).expect("a valid URL");
+
+    let task = Arc::new(Panics);
+    let waker = Waker::from(Arc::clone(&task));
+    let mut call = Box::pin(locks.ping());
+    assert!(call.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+
+    drop((call, waker));
+    assert_eq!(Arc::strong_count(&task), 1);
 }

@@ -139,8 +139,16 @@ impl Members {
         let (responsive, others): (PerServer<_>, PerServer<_>) =
             (0..self.len()).partition(is_responsive);
 
+        let mut changes = Vec::new();
         for (server, presence) in self.presence.lock().iter_mut().enumerate() {
-            presence.update(responsive.contains(&server), now, self.links[server].server.name());
+            if let Some(change) = presence.update(responsive.contains(&server), now) {
+                changes.push((server, change));
+            }
+        }
+
+        // Outside the mutex, since each caller needs it, and a log may block.
+        for (server, change) in changes {
+            change.log(self.links[server].server.name());
         }
 
         (responsive, others)

@@ -15,20 +15,35 @@ pub(super) enum Presence {
     Reported,
 }
 
+/// A change that is worth a warning.
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    DroppedOut,
+    Rejoined,
+}
+
 impl Presence {
-    pub(super) fn update(&mut self, is_responsive: bool, now: Instant, server: &str) {
-        *self = match (*self, is_responsive) {
-            (Self::Reported, true) => {
-                log::warn!(server, "a server has rejoined the quorum");
-                Self::Responsive
-            }
-            (_, true) => Self::Responsive,
-            (Self::Responsive, false) => Self::SilentSince(now),
+    pub(super) fn update(&mut self, is_responsive: bool, now: Instant) -> Option<Change> {
+        let (next, change) = match (*self, is_responsive) {
+            (Self::Reported, true) => (Self::Responsive, Some(Change::Rejoined)),
+            (_, true) => (Self::Responsive, None),
+            (Self::Responsive, false) => (Self::SilentSince(now), None),
             (Self::SilentSince(since), false) if now - since >= REPORTED_AFTER => {
-                log::warn!(server, "a server of the quorum takes no part in locks");
-                Self::Reported
+                (Self::Reported, Some(Change::DroppedOut))
             }
-            (unchanged, false) => unchanged,
+            (unchanged, false) => (unchanged, None),
         };
+
+        *self = next;
+        change
+    }
+}
+
+impl Change {
+    pub(super) fn log(self, server: &str) {
+        match self {
+            Self::DroppedOut => log::warn!(server, "a server of the quorum takes no part in locks"),
+            Self::Rejoined => log::warn!(server, "a server has rejoined the quorum"),
+        }
     }
 }

@@ -10,6 +10,7 @@ use super::{
     request::{Exchange, PendingCall, Request},
 };
 use crate::{
+    driver::is_driver_thread,
     protocol::messages::{Extended, Extension},
     redis::{
         node::failure::{Failure, unexpected},
@@ -17,7 +18,7 @@ use crate::{
     },
     store::{Deadline, Progress},
     types::error::{BackendError, BackendErrorKind},
-    util::{clock::Instant, mutex::Mutex, slot::Slot},
+    util::{catch_panic::catch_panic, clock::Instant, mutex::Mutex, slot::Slot},
 };
 
 /// A call that was submitted. Dropping it withdraws the call if it is still queued.
@@ -43,6 +44,9 @@ impl Submitted {
 impl Drop for Submitted {
     fn drop(&mut self) {
         self.withdraw();
+
+        // Dropping a waker runs the caller's code. The link would do that under its mutex.
+        catch_panic(|| drop(self.0.exchange.take_waker()));
     }
 }
 
@@ -96,6 +100,7 @@ impl Link {
             call,
             priority,
             timeout,
+            is_of_driver: is_driver_thread(),
             progress: Progress::default(),
             exchange: Slot::default(),
             ask_target: Mutex::default(),

@@ -65,6 +65,10 @@ impl Queue {
         self.by_priority.iter().map(VecDeque::len).sum()
     }
 
+    pub(super) fn has_upkeep(&self) -> bool {
+        self.by_priority[Priority::Urgent as usize].iter().any(|queued| queued.request.is_upkeep())
+    }
+
     pub(super) fn push(&mut self, queued: Queued) {
         self.by_priority[queued.request.priority() as usize].push_back(queued);
     }

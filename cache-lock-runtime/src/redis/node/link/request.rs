@@ -79,6 +79,8 @@ pub(super) struct PendingCall {
     pub(super) call: Call,
     pub(super) priority: Priority,
     pub(super) timeout: Duration,
+    /// The manager's thread has submitted it.
+    pub(super) is_of_driver: bool,
     pub(super) progress: Progress,
     /// Receives [`Failure::Overdue`] first if the reply is late, and then the reply.
     pub(super) exchange: Slot<Exchange>,
@@ -115,6 +117,11 @@ impl Request {
     pub(super) fn may_be_repeated_late(&self) -> bool {
         // An adoption is a call.
         !self.is_acquisition() && self.priority() != Priority::Acquisition
+    }
+
+    /// Whether it is an urgent request of the manager itself, such as a renewal.
+    pub(super) fn is_upkeep(&self) -> bool {
+        matches!(self, Self::Call(call) if call.is_of_driver && call.priority == Priority::Urgent)
     }
 
     pub(super) fn is_acquisition(&self) -> bool {
