@@ -19,7 +19,7 @@ use crate::{
         key::LockKey,
         kind::{Lane, LockKind},
         options::Settings,
-        turns::Turn,
+        turns::{Turn, Turns},
     },
     util::clock::Instant,
 };
@@ -90,17 +90,22 @@ async fn wait_for_turn(
 
         let needs_watchdog = calls.turns.claim_watchdog();
         if needs_watchdog {
-            let watchdog = watch_turns(Arc::clone(&manager.driver), Arc::downgrade(calls));
-            manager.driver.spawn_background(watchdog);
+            let driver = Arc::clone(&manager.driver);
+            let turns = Arc::downgrade(&calls.turns);
+            manager.driver.spawn_background(watch_turns(driver, Arc::downgrade(calls), turns));
         }
         manager.driver.within(deadline, woken).await;
     }
 }
 
-async fn watch_turns(driver: Arc<Driver>, calls: Weak<InnerCalls>) {
-    let check = || calls.upgrade().filter(|calls| !calls.has_ended())?.turns.check_head_start();
-
-    while let Some(due) = check() {
+async fn watch_turns(driver: Arc<Driver>, calls: Weak<InnerCalls>, turns: Weak<Turns>) {
+    while calls.upgrade().is_some_and(|calls| !calls.has_ended()) {
+        let Some(due) = turns.upgrade().and_then(|turns| turns.check_head_start()) else { return };
         driver.sleep_until(due).await;
+    }
+
+    // A task shares the turns of its caller, whose own calls may still wait.
+    if let Some(turns) = turns.upgrade() {
+        turns.dismiss_watchdog();
     }
 }

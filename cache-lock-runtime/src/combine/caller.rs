@@ -46,23 +46,37 @@ impl<R> Caller<R> {
     /// Waits for the lock. Once a group has taken the call, it waits for that group's outcome
     /// instead.
     pub(super) async fn wait(&self, acquisition: LockWait) -> Next<R> {
-        if let State::Waiting(waiting) = &mut *self.state.lock() {
-            *waiting = Some(acquisition);
-        }
+        self.store_wait(acquisition);
 
         let mut outcome = pin!(self.outcome.take());
         poll_fn(|context| {
-            if let State::Waiting(waiting) = &mut *self.state.lock()
-                && let Some(acquisition) = waiting
-                && let Poll::Ready(acquired) = acquisition.as_mut().poll(context)
-            {
-                *waiting = None;
-                return Poll::Ready(Next::Lock(acquired));
+            // Polled outside the mutex. A slow log or recorder would otherwise hold up the group
+            // that takes this call.
+            if let Some(mut acquisition) = self.take_wait() {
+                match acquisition.as_mut().poll(context) {
+                    Poll::Ready(acquired) => return Poll::Ready(Next::Lock(acquired)),
+                    Poll::Pending => self.store_wait(acquisition),
+                }
             }
 
             outcome.as_mut().poll(context).map(Next::Outcome)
         })
         .await
+    }
+
+    fn take_wait(&self) -> Option<LockWait> {
+        match &mut *self.state.lock() {
+            State::Waiting(waiting) => waiting.take(),
+            State::InGroup { .. } => None,
+        }
+    }
+
+    /// Drops the wait instead if a group has taken the call.
+    fn store_wait(&self, acquisition: LockWait) {
+        let mut state = self.state.lock();
+        if let State::Waiting(waiting) = &mut *state {
+            *waiting = Some(acquisition);
+        }
     }
 
     pub(super) async fn outcome(&self) -> Delivery<R> {

@@ -369,9 +369,13 @@ impl Leader<'_> {
     pub(crate) fn crash(self, error: SharedValue) {
         let Caller { flights, flight, id } = self.caller;
         let mut table = flights.table.lock();
-        if table.entry(id, flight).is_some_and(|entry| entry.kept.is_none()) {
-            table.by_id.remove(id);
+
+        // Another leader is publishing its value. This error must not be kept in its place.
+        if table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
+            return;
         }
+
+        table.by_id.remove(id);
         drop(table);
 
         let _ = flight.outcome.set(Err(error));

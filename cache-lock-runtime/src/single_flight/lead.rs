@@ -103,6 +103,8 @@ where
         P: Failures<E>,
     {
         if self.plan.local {
+            // It lasts until the value is published, or a drain would refuse the waiting callers.
+            let _section = self.manager.sections.enter(&self.id.key);
             let computed = self.compute_locally(pin!(compute(None))).await?;
             return self.settle(leader, computed);
         }
@@ -129,7 +131,6 @@ where
         mut computing: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
         // A drain may have begun while this caller waited for the lead.
-        let _section = self.manager.sections.enter(&self.id.key);
         if self.is_refused() {
             return Err(LockError::ShutDown);
         }

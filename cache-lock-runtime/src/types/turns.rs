@@ -66,6 +66,12 @@ impl Turns {
         !mem::replace(&mut self.0.lock().has_watchdog, true)
     }
 
+    /// Wakes the calls, so that one of them starts another watchdog.
+    pub(crate) fn dismiss_watchdog(&self) {
+        self.0.lock().has_watchdog = false;
+        self.wake_all();
+    }
+
     /// Wakes all calls if the first has missed its head start. Returns the time of the next check,
     /// or `None` if the watchdog has to end.
     pub(crate) fn check_head_start(&self) -> Option<Instant> {

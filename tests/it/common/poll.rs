@@ -4,7 +4,8 @@ use std::{
     fmt::Debug,
     future::poll_fn,
     pin::{Pin, pin},
-    task::{Context, Poll, Waker},
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
 
@@ -41,4 +42,18 @@ pub(crate) async fn slowly<F: Future>(delay: Duration, future: F) -> F::Output {
             Poll::Pending => tokio::time::sleep(delay).await,
         }
     }
+}
+
+/// A waker that runs `action` in the thread that wakes it. A test can thus act at a moment at which
+/// only another core could.
+pub(crate) fn on_wake(action: impl Fn() + Send + Sync + 'static) -> Waker {
+    struct OnWake<F>(F);
+
+    impl<F: Fn()> Wake for OnWake<F> {
+        fn wake(self: Arc<Self>) {
+            (self.0)();
+        }
+    }
+
+    Waker::from(Arc::new(OnWake(action)))
 }

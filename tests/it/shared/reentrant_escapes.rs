@@ -18,10 +18,10 @@ use tokio::{
 };
 
 use crate::common::{
-    poll::poll_once,
+    poll::{assert_pending, poll_once},
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, loss, on_each_store, release},
-    timing::{ATTEMPT, first_script_call},
+    timing::{ATTEMPT, HEAD_START, first_script_call},
 };
 
 on_each_store!(
@@ -42,6 +42,7 @@ simulated! {
         finishing_body_reenters_after_a_shutdown,
         shutdown_keeps_the_lock_of_an_escaped_body,
         loss_during_a_shutdown_cancels_the_inner_body;
+    [memory]: parked_call_is_passed_after_a_task_has_taken_turns;
 }
 
 type Outcome<T = ()> = Result<T, LockError>;
@@ -310,4 +311,40 @@ async fn loss_during_a_shutdown_cancels_the_inner_body(store: TestStore) {
     };
     let inner = locks.run("cart", &options, outer).await.expect("the outer body finishes");
     assert!(inner.as_ref().is_err_and(LockError::is_lost), "{inner:?}");
+}
+
+/// Two reentrant calls, of which one has to wait for its turn.
+#[cache_lock(prefix = "order", key = "", with = locks, on_drop = "finish")]
+async fn take_turns_in_a_task(locks: LockManager) -> Outcome {
+    let step = || cancelled(locks.clone(), nap());
+    let (first, second) = tokio::join!(biased; step(), step());
+    first.and(second)
+}
+
+async fn nap() -> Outcome {
+    sleep(ms(10)).await;
+    Ok(())
+}
+
+async fn parked_call_is_passed_after_a_task_has_taken_turns(store: TestStore) {
+    let locks = store.manager().await;
+    let step = || cancelled(locks.clone(), nap());
+
+    let outer = async {
+        take_turns_in_a_task(locks.clone()).await?;
+
+        let mut first = Box::pin(step());
+        let mut parked = Box::pin(step());
+        assert_pending(&mut first);
+        assert_pending(&mut parked);
+
+        let start = Instant::now();
+        let first = tokio::spawn(first);
+        step().await?;
+        first.await.expect("no panic")?;
+        Ok(start.elapsed())
+    };
+
+    let waited = cancelled(locks.clone(), outer).await.expect("the lock is free");
+    assert_eq!(waited, ms(10) + HEAD_START + ms(10));
 }

@@ -1,10 +1,17 @@
 //! Bodies that fail, leaders that give up or disappear, and replies that are lost.
 
+use std::{sync::mpsc, task::Context, thread};
+
 use test_support::{Proxy, simulation::ROUND_TRIP};
 use tokio::time::Instant;
 
 use super::*;
-use crate::common::{log::Log, poll::poll_once, simulated::ms, store::guarded};
+use crate::common::{
+    log::Log,
+    poll::{assert_pending, on_wake, poll_once},
+    simulated::ms,
+    store::guarded,
+};
 
 simulated! {
     alone:
@@ -103,8 +110,8 @@ async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
         let holder = store.build(patient.clone()).await.lock(KEY).await.expect("it is free");
         let member = store.build(patient).await;
         let leader = store.build(builder().attempt_timeout(Duration::from_secs(3))).await;
-        let ((resume, resumed), mut call) = (std::sync::mpsc::channel(), shop.call(&leader, &[1]));
-        let thread = std::thread::spawn(move || {
+        let ((resume, resumed), mut call) = (mpsc::channel(), shop.call(&leader, &[1]));
+        let thread = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
             assert!(runtime.block_on(poll_once(Pin::new(&mut call))).is_none());
             let runtime = (!is_gone).then_some(runtime);
@@ -219,4 +226,49 @@ async fn store_without_groups_is_reported_once_and_calls_go_local() {
         });
         assert_eq!((warnings.len(), locks.stats().went_local), (1, 3), "{reason}");
     }
+}
+
+/// Reports the name of the thread that drops it.
+struct Argument(mpsc::Sender<Option<String>>);
+
+impl Drop for Argument {
+    fn drop(&mut self) {
+        let _ = self.0.send(thread::current().name().map(str::to_owned));
+    }
+}
+
+#[cache_lock(prefix = "stock", key = "7", combine = items, fleet = "echo-v1", with = locks, options = PATIENT)]
+async fn echo(
+    #[lock_shared] locks: LockManager,
+    #[lock_shared] _argument: Argument,
+    items: Vec<u32>,
+) -> Sold {
+    Ok(items)
+}
+
+/// A drop that blocked the manager's thread would stop its renewals.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_that_is_dropped_during_its_reply_leaves_its_arguments_to_its_runtime() {
+    const ROOM: i64 = 1000;
+    let store = TestStore::redis();
+    let ([leader, member, _], holder) = gathering(&store).await;
+    let leading = tokio::spawn(echo(leader, Argument(mpsc::channel().0), vec![1]));
+    wait_for_room(server_of(&store), ROOM - 1).await;
+
+    let (sender, dropped_on) = mpsc::channel();
+    let mut call = Box::pin(echo(member.clone(), Argument(sender), vec![2]));
+    assert_pending(&mut call);
+    wait_for_room(server_of(&store), ROOM - 2).await;
+
+    let call = Arc::new(Mutex::new(Some(call)));
+    let to_drop = Arc::clone(&call);
+    let waker = on_wake(move || drop(to_drop.lock().expect("no panic").take()));
+    if let Some(call) = &mut *call.lock().expect("no panic") {
+        assert!(call.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    }
+
+    drop(holder);
+    assert_eq!(guarded(sold(leading)).await, [1]);
+    let thread = dropped_on.recv_timeout(Duration::from_secs(60)).expect("it is dropped");
+    assert_ne!(thread.as_deref(), Some("cache-lock"));
 }

@@ -1,12 +1,18 @@
 //! A drain treats the computation of a local single flight like a body.
 
-use cache_lock::SingleFlightError;
+use std::{
+    sync::{Mutex, mpsc},
+    task::{Context, Poll, Waker},
+};
+
+use cache_lock::{SingleFlightError, single_flight::Local};
 
 use super::*;
+use crate::common::poll::{assert_pending, on_wake};
 
 simulated! {
     alone: computation_still_acquires_locks, interrupted_computation_may_have_taken_effect,
-        waiter_does_not_begin_to_compute;
+        waiter_does_not_begin_to_compute, value_is_published_before_the_drain_goes_on;
 }
 
 async fn computation_still_acquires_locks() {
@@ -53,4 +59,37 @@ async fn waiter_does_not_begin_to_compute() {
 
     assert!(matches!(waited, Err(SingleFlightError::Lock(LockError::ShutDown))), "{waited:?}");
     assert_eq!(interrupted, 0);
+}
+
+async fn value_is_published_before_the_drain_goes_on() {
+    const OPTIONS: SingleFlight<Local> = SingleFlight::new().local();
+    let locks = LockManager::in_memory();
+    let flight = |locks: LockManager| async move {
+        let compute = async || {
+            sleep(ms(10)).await;
+            Ok::<_, LockError>(7)
+        };
+        locks.single_flight("rates", &OPTIONS, compute).await
+    };
+
+    let mut leader = Box::pin(flight(locks.clone()));
+    let mut follower = Box::pin(flight(locks.clone()));
+    assert_pending(&mut leader);
+    assert_pending(&mut follower);
+
+    // The drain shuts the manager down as soon as it is woken, and the follower runs next.
+    let (sender, outcomes) = mpsc::channel();
+    let follower = Mutex::new(follower);
+    let drained = locks.clone();
+    let waker = on_wake(move || {
+        let context = &mut Context::from_waker(Waker::noop());
+        let _ = pin!(drained.shutdown()).poll(context);
+        let _ = sender.send(follower.lock().expect("no panic").as_mut().poll(context));
+    });
+    let mut drain = pin!(locks.drain(GRACE));
+    assert!(drain.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+
+    leader.await.expect("it ends within the grace");
+    let outcome = outcomes.try_recv().expect("the drain was woken");
+    assert!(matches!(outcome, Poll::Ready(Ok(7))), "{outcome:?}");
 }
