@@ -48,6 +48,7 @@ fn bad_arguments_are_explained() {
         ("--seeds 5..5", "the range is empty"),
         ("--threads 0", "1..=256"),
         ("--seeds 0..2 --replay 1", "cannot be used with"),
+        ("--seed 1", "--costs"),
     ] {
         let output = run(arguments);
         assert_eq!(output.status.code(), Some(2), "{arguments}");

@@ -1,0 +1,78 @@
+//! What the callers of each row do.
+
+use std::time::Duration;
+
+#[derive(Clone, Copy)]
+pub(super) struct Workload {
+    pub(super) name: &'static str,
+    /// For each manager, its kind of call and its number of callers.
+    pub(super) managers: &'static [(Call, usize)],
+    pub(super) body: Duration,
+    /// How long the callers run, apart from the time of a fault.
+    pub(super) length: Duration,
+    /// It also runs under the faults.
+    pub(super) has_faults: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Call {
+    Unfenced,
+    Fenced,
+    Fair,
+    Retained,
+    Read,
+    Permit,
+    Set,
+    RetainedSet,
+    /// A single try with `hold_at_least`.
+    Try,
+    /// A patient call for one lock, once a second.
+    Visit,
+    Combine,
+    Fleet,
+    /// A flight whose value soon expires.
+    Flight,
+    /// One call of a flight whose value stays.
+    ColdStart,
+}
+
+pub(super) const WORKLOADS: &[Workload] = &[
+    usual("lone-unfenced", &[(Call::Unfenced, 1)]),
+    usual("lone-fenced", &[(Call::Fenced, 1)]),
+    usual("local-callers", &[(Call::Fenced, 16)]),
+    usual("managers", &[(Call::Fenced, 1); 3]),
+    usual("busy-managers", &[(Call::Fenced, 4); 3]),
+    usual("fair", &[(Call::Fair, 4); 3]),
+    usual("readers-writer", &[(Call::Read, 2), (Call::Read, 2), (Call::Fenced, 1)]),
+    usual("permits", &[(Call::Permit, 2); 3]),
+    usual("set-alone", &[(Call::Set, 1)]),
+    usual("set-rivals", &[(Call::Set, 1), (Call::Set, 1), (Call::Fenced, 1)]),
+    usual("retain-alone", &[(Call::Retained, 1)]),
+    usual("retain-rivals", &[(Call::Retained, 1); 3]),
+    usual("single-tries", &[(Call::Try, 1); 3]),
+    usual("combine", &[(Call::Combine, 4); 3]),
+    usual("fleet", &[(Call::Fleet, 4); 3]),
+    usual("flight", &[(Call::Flight, 2); 3]),
+    healthy("retained-set", &[(Call::RetainedSet, 1)], ms(1), ms(5000)),
+    healthy("slow-lock-visitor", &[(Call::Fenced, 1), (Call::Visit, 1)], ms(600), ms(20_000)),
+    healthy("slow-set-visitor", &[(Call::Set, 1), (Call::Visit, 1)], ms(600), ms(20_000)),
+    healthy("cold-start", &[(Call::ColdStart, 1); 40], ms(10), ms(3000)),
+    healthy("slow-cold-start", &[(Call::ColdStart, 1); 40], ms(1500), ms(3000)),
+];
+
+const fn usual(name: &'static str, managers: &'static [(Call, usize)]) -> Workload {
+    Workload { name, managers, body: ms(10), length: ms(3000), has_faults: true }
+}
+
+const fn healthy(
+    name: &'static str,
+    managers: &'static [(Call, usize)],
+    body: Duration,
+    length: Duration,
+) -> Workload {
+    Workload { name, managers, body, length, has_faults: false }
+}
+
+pub(super) const fn ms(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
