@@ -17,4 +17,5 @@ pub(crate) mod phase;
 mod tenure;
 #[cfg(all(test, feature = "redis"))]
 pub(crate) mod view;
+mod wait_reason;
 mod waiter_queue;

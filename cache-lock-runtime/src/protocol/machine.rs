@@ -78,7 +78,7 @@ impl Machine<'_> {
         if is_first && self.queue.phase.pending().is_some() {
             // The last refusal was for waiters that have cancelled. This one could otherwise be
             // refused a lock that has become free.
-            self.queue.refusal = None;
+            self.queue.reason.forget();
         }
         self.queue.waiters.push(waiter);
 
@@ -142,7 +142,7 @@ impl Machine<'_> {
             return false;
         }
 
-        self.queue.refusal = None;
+        self.queue.reason.forget();
         self.queue.waiters.push(waiter);
 
         let token = token.get_or_insert_with(|| self.new_token());
@@ -288,12 +288,11 @@ impl Machine<'_> {
 
     /// Refuses the waiters that have timed out, with `new_reason` or else the last known reason.
     fn refuse_timed_out(&mut self, new_reason: Option<Refusal>) {
-        if new_reason.is_some() {
-            self.queue.refusal = new_reason;
-            self.queue.refused_at = self.env.now;
+        if let Some(reason) = new_reason {
+            self.queue.reason.learn(reason, self.env.now);
         }
 
-        let Some(refusal) = &self.queue.refusal else { return };
+        let Some(refusal) = self.queue.reason.last() else { return };
         while let Some(timed_out) = self.queue.waiters.pop_timed_out(self.env.now) {
             self.effects.wake.extend(timed_out.resolve(Err(refusal.clone())));
         }

@@ -157,7 +157,7 @@ impl Machine<'_> {
             };
 
             self.effects.wake.extend(waiter.resolve(Err(refusal)));
-            self.note_contention();
+            self.queue.reason.note_contention(self.env.now);
         }
 
         if self.queue.waiters.is_empty() {

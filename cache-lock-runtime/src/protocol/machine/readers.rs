@@ -31,7 +31,7 @@ impl Machine<'_> {
         let expire = tenure.expire;
         let requested_at = tenure.cohort.requested_at;
 
-        self.end_contention();
+        self.queue.reason.end_contention(self.env.now);
         tenure.check = Check::Due(self.env.now);
         self.queue.phase = Phase::Holding(tenure);
         self.admit_readers(Some(expire), requested_at);
@@ -57,7 +57,7 @@ impl Machine<'_> {
         let has_sent_check = self.check_share();
         if has_sent_check && is_first {
             // The last refusal may be old, and would refuse a reader after the writer has left.
-            self.queue.refusal = None;
+            self.queue.reason.forget();
         }
     }
 
@@ -120,7 +120,7 @@ impl Machine<'_> {
                 tenure.cohort.others = false;
                 tenure.check = Check::Due(now);
                 self.queue.backoff.reset();
-                self.end_contention();
+                self.queue.reason.end_contention(self.env.now);
 
                 self.admit_readers(Some(check.expire), now);
                 self.check_share();
