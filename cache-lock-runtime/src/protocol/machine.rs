@@ -153,6 +153,8 @@ impl Machine<'_> {
     /// Delays the request of a caller that arrives during a yield. Otherwise a caller in a loop
     /// would take the lock back before other clients could find it free.
     fn wait_out_yield(&mut self, waiter: &Waiter, due: Instant) {
+        self.queue.reason.note_yield();
+
         let token = self.new_token();
         let expire = waiter.settings.expire;
         self.queue.phase =

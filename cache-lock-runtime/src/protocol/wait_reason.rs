@@ -78,6 +78,14 @@ impl WaitReason {
         self.last = None;
     }
 
+    /// The manager leaves the lock free, and has seen no other holder since. Only the error of its
+    /// release still explains a wait.
+    pub(super) fn note_yield(&mut self) {
+        if self.is_contention() {
+            self.forget();
+        }
+    }
+
     /// Other callers have kept the waiters out until now, if they have.
     pub(super) fn note_contention(&mut self, now: Instant) {
         if let Some(Refusal::Busy { cause, .. }) = self.last {

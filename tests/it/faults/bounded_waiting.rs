@@ -10,6 +10,7 @@ use super::ATTEMPT;
 use crate::common::{
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, release},
+    timing::warm_up,
     waiters::wait_until_idle,
 };
 
@@ -22,7 +23,8 @@ simulated! {
         silent_store_ends_shares_after_timeout_or_attempt;
     alone:
         slow_set_ends_within_timeout_and_two_attempts,
-        contention_needs_recent_response;
+        contention_needs_recent_response,
+        call_after_a_yield_is_not_refused_as_contended;
 }
 
 /// The keys share a hash tag, so that a cluster has them on one node.
@@ -176,5 +178,37 @@ async fn contention_needs_recent_response() {
         let error = waiter.await.expect("no panic").expect_err("it is held");
         assert_eq!(start.elapsed(), timeout);
         assert_eq!(error.is_contended(), is_contended, "{error}");
+    }
+}
+
+/// A manager without pushes yields after each section of this length.
+async fn call_after_a_yield_is_not_refused_as_contended() {
+    const SECTION: Duration = ms(100);
+
+    for (awaits_release, is_silent) in [(true, true), (false, true), (true, false), (false, false)]
+    {
+        for timeout in [ms(7), ms(500), ATTEMPT] {
+            let server = RedisServer::builder().user("app", "word", "~* +@all -@pubsub").start();
+            let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
+            warm_up(&locks).await;
+
+            let guard = locks.acquire("room", &PATIENT).await.expect("it is free");
+            sleep(SECTION).await;
+            if awaits_release {
+                release(guard).await
+            } else {
+                drop(guard)
+            }
+            if is_silent {
+                server.stop();
+            }
+
+            let outcome = locks.acquire("room", &PATIENT.timeout(timeout)).await;
+            let is_right = match &outcome {
+                Ok(_) => !is_silent,
+                Err(error) => is_silent && matches!(error, LockError::Backend { .. }),
+            };
+            assert!(is_right, "{timeout:?}, awaited release: {awaits_release}: {outcome:?}");
+        }
     }
 }

@@ -34,14 +34,15 @@ fn failing() -> (Key, OwnerToken) {
 }
 
 /// The refusal of a single try that arrives behind a caller that waits for the end of the yield.
-fn refusal_of_a_try(mut key: Key) -> Refusal {
+/// `None` if it waits for that caller's request.
+fn refusal_of_a_try(mut key: Key) -> Option<Refusal> {
     let single_try = waiter(Duration::ZERO);
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));
     key.at(START, |machine| machine.join(&single_try));
 
     match single_try.poll_outcome(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(Err(refusal)) => refusal,
-        _ => panic!("the try is not refused at once"),
+        Poll::Ready(outcome) => Some(outcome.expect_err("the manager has no lock")),
+        Poll::Pending => None,
     }
 }
 
@@ -58,7 +59,7 @@ fn yield_that_fails_is_no_contention() {
     let (key, _) = failing();
 
     let refusal = refusal_of_a_try(key);
-    assert!(matches!(refusal, Refusal::Backend(_)), "{refusal:?}");
+    assert!(matches!(refusal, Some(Refusal::Backend(_))), "{refusal:?}");
 }
 
 #[test]
@@ -67,5 +68,11 @@ fn yield_that_succeeds_after_a_failure_is_no_outage() {
     key.at(START, |machine| machine.on_released(&token));
 
     let refusal = refusal_of_a_try(key);
-    assert!(matches!(refusal, Refusal::Busy { .. }), "{refusal:?}");
+    assert!(refusal.is_none(), "{refusal:?}");
+}
+
+#[test]
+fn yield_refuses_no_caller() {
+    let refusal = refusal_of_a_try(releasing());
+    assert!(refusal.is_none(), "{refusal:?}");
 }
