@@ -7,7 +7,7 @@ use super::*;
 use crate::common::{
     log::Log,
     simulated::{ms, simulated},
-    store::{ONCE, guarded},
+    store::guarded,
     timing::validity,
 };
 
@@ -106,7 +106,8 @@ async fn task_that_never_starts_keeps_no_lock() {
     let store = TestStore::memory();
     for kind in kinds(&store) {
         let builder = LockManager::builder().attempt_timeout(Duration::from_millis(100));
-        let job = Job::new(store.build(builder).await, ONCE);
+        let options = PATIENT.timeout(Duration::from_millis(100));
+        let job = Job::new(store.build(builder).await, options);
         let error = pollster::block_on(job.call(kind)).expect_err("the task cannot start");
         assert!(
             matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled),

@@ -2,21 +2,28 @@
 
 use std::{pin::pin, time::Duration};
 
-use cache_lock::{BackendErrorKind, LockError, LockManager};
-use tokio::time::{Instant, sleep};
+use cache_lock::{BackendErrorKind, LockError, LockManager, cache_lock};
+use tokio::{
+    runtime::Builder,
+    time::{Instant, sleep},
+};
 
 use crate::common::{
-    poll::{assert_pending, slowly},
+    poll::{assert_pending, poll_once, slowly},
     simulated::{ms, simulated},
     store::{ONCE, TestStore},
-    timing::warm_manager,
+    timing::{ATTEMPT, warm_manager},
 };
 
 simulated! {
     with_requests:
         job_that_another_process_has_skipped_still_runs,
         repeated_try_does_not_wait_for_another_holder,
-        tries_end_after_expire;
+        tries_end_after_expire,
+        try_is_not_repeated_once_another_run_may_have_ended;
+    [redis]:
+        try_that_is_polled_just_before_its_attempt_ends_is_repeated,
+        task_of_a_single_try_may_start_until_expire;
 }
 
 const EXPIRE: Duration = ms(10_000);
@@ -29,6 +36,10 @@ async fn try_once(locks: &LockManager, is_set: bool) -> Result<(), LockError> {
     } else {
         locks.acquire("job", &options).await.map(drop)
     }
+}
+
+fn is_stalled(error: &LockError) -> bool {
+    matches!(error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled)
 }
 
 async fn job_that_another_process_has_skipped_still_runs(store: TestStore) {
@@ -80,10 +91,68 @@ async fn tries_end_after_expire(store: TestStore) {
         let started = Instant::now();
         let error = slowly(delay, try_once(&locks, is_set)).await.expect_err("it is always late");
 
-        assert!(
-            matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled),
-            "{error}"
-        );
+        assert!(is_stalled(&error), "{error}");
         assert!((EXPIRE..EXPIRE + delay).contains(&started.elapsed()), "{:?}", started.elapsed());
+    }
+}
+
+async fn try_is_not_repeated_once_another_run_may_have_ended(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
+    let options = ONCE.expire(EXPIRE).hold_at_least(ms(2000));
+
+    for keys in [&["job"][..], &["{daily}:job", "{daily}:log"]] {
+        let job = async |locks: &LockManager| match keys {
+            [key] => locks.acquire(*key, &options).await.map(drop),
+            _ => locks.acquire_all(keys.iter().copied(), &options).await.map(drop),
+        };
+
+        let mut late = pin!(job(&here));
+        assert_pending(&mut late);
+        sleep(ms(1300)).await;
+        job(&there).await.expect("the offer has ended");
+        sleep(ms(2300)).await;
+
+        let error = late.await.expect_err("the job has run");
+        assert!(is_stalled(&error), "{keys:?}: {error}");
+    }
+}
+
+async fn try_that_is_polled_just_before_its_attempt_ends_is_repeated(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    // The offer ends after half of the attempt.
+    let options = ONCE.expire(ms(5000));
+    let mut late = pin!(locks.acquire("job", &options));
+    assert_pending(&mut late);
+    sleep(ATTEMPT - ms(1)).await;
+
+    drop(late.await.expect("the lock is free"));
+}
+
+#[cache_lock(prefix = "job", skip_if_locked, expire = EXPIRE, on_drop = "finish", with = locks)]
+async fn job_in_a_task(locks: LockManager) -> Result<Option<()>, LockError> {
+    Ok(Some(()))
+}
+
+async fn task_of_a_single_try_may_start_until_expire(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    for (blocked_for, still_waits) in [(EXPIRE - ms(1), true), (EXPIRE + ms(1), false)] {
+        let mut call = pin!(job_in_a_task(locks.clone()));
+        assert_pending(&mut call);
+        sleep(ms(10)).await;
+
+        // The task goes to a runtime that never runs.
+        let blocked = Builder::new_current_thread().build().expect("a runtime");
+        let entered = blocked.enter();
+        assert_pending(&mut call);
+        drop(entered);
+
+        sleep(blocked_for).await;
+        let outcome = poll_once(call.as_mut()).await;
+        assert_eq!(outcome.is_none(), still_waits, "{outcome:?}");
+        blocked.shutdown_background();
+        sleep(ms(10)).await;
     }
 }
