@@ -13,12 +13,13 @@ use crate::common::{
     log::{Log, Record},
     simulated::{ms, simulated},
     store::{PATIENT, TestStore},
-    timing::TICK,
+    timing::{TICK, warm_manager},
 };
 
 simulated! {
     each_store: lost_guard_counts_before_it_is_dropped, body_that_passes_max_hold_counts_at_once;
-    alone: eviction_is_counted_and_explained, each_loss_counts_but_few_are_logged;
+    alone: eviction_is_counted_and_explained, each_loss_counts_but_few_are_logged,
+        set_counts_each_lost_lock_beside_a_local_waiter;
 }
 
 fn warnings(log: &Log) -> Vec<Record> {
@@ -87,4 +88,23 @@ async fn each_loss_counts_but_few_are_logged() {
     let unlogged =
         Vec::from_iter(warnings(&log).iter().map(|log| log.field("unlogged").to_owned()));
     assert_eq!(unlogged, ["", "99", ""]);
+}
+
+/// The locks of a set share an owner token, and the waiter's pass releases it for one of them.
+async fn set_counts_each_lost_lock_beside_a_local_waiter() {
+    let store = TestStore::redis();
+    let locks = warm_manager(&store).await;
+    let set = locks.acquire_all(["hall", "room"], &PATIENT).await.expect("they are free");
+    let holder = async {
+        sleep(ms(20)).await;
+        store.server().expect("it has one").cli(&["DEL", "room"]);
+        locks.force_release("hall").await.expect("the server runs");
+
+        sleep(ms(20)).await;
+        set.release().await.expect("the server runs");
+    };
+
+    let (next, ()) = tokio::join!(biased; locks.acquire("hall", &PATIENT), holder);
+    drop(next.expect("the lock was freed"));
+    assert_eq!(locks.stats().lost, 2);
 }
