@@ -47,6 +47,7 @@ simulated! {
         thousand_permits_are_acquired_and_renewed_together,
         renewal_keeps_leases_of_different_lengths_in_order,
         manager_without_channels_gets_turns,
+        single_tries_get_the_permits_that_their_manager_gives_back,
         unanswered_request_for_several_permits_is_taken_back;
 }
 
@@ -446,5 +447,27 @@ async fn parked_caller_keeps_no_other_from_a_free_permit() {
         let _permit =
             locks.acquire_permit(&*key, 2, &ONCE.expire(ms(5000))).await.expect("one is free");
         assert!(start.elapsed() <= ROUND_TRIP + 2 * latency, "{latency:?}: {:?}", start.elapsed());
+    }
+}
+
+/// The server refuses the first releases with `NOSCRIPT`, so they are sent again, behind later
+/// requests. The sections are too long for a hand-over.
+async fn single_tries_get_the_permits_that_their_manager_gives_back() {
+    const PERMITS: u64 = 8;
+
+    for stagger in 0..4 {
+        let server = RedisServer::start();
+        let proxy = Proxy::with_latency(server.port(), Duration::ZERO);
+        let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+
+        let caller = async |number| {
+            sleep(ms(number * stagger)).await;
+            for round in 0..12 {
+                let permit = locks.acquire_permit(KEY, PERMITS as usize, &ONCE).await;
+                let _permit = permit.unwrap_or_else(|error| panic!("{stagger} ms: {error}"));
+                sleep(ms(120 + number * round % 3 * (stagger % 2))).await;
+            }
+        };
+        join_all((0..PERMITS).map(caller)).await;
     }
 }
