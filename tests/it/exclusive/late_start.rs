@@ -70,6 +70,7 @@ async fn body_does_not_start_after_its_lease_has_expired() {
     sleep(SHORT + ms(1)).await;
     let Refused(error) = call.await.expect_err("the lease has expired");
     assert!(!has_run.load(SeqCst));
+    assert_eq!(locks.stats().failed, 1);
     assert!(error.is_retryable() && !error.may_have_taken_effect());
     assert!(
         matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled),
