@@ -54,6 +54,9 @@ pub(super) struct Tenure {
 pub(super) enum Check {
     /// The next one may be sent from this time on.
     Due(Instant),
+    /// Like `Due`, but a writer probably waits and no reply has confirmed that. A reader that cannot
+    /// wait so long gets its check at once.
+    Deferred(Instant),
     /// One was submitted at this time.
     Sent(Instant),
 }
@@ -61,7 +64,7 @@ pub(super) enum Check {
 impl Check {
     pub(super) fn due(self) -> Option<Instant> {
         match self {
-            Self::Due(due) => Some(due),
+            Self::Due(due) | Self::Deferred(due) => Some(due),
             Self::Sent(_) => None,
         }
     }

@@ -32,7 +32,8 @@ impl Machine<'_> {
         let requested_at = tenure.cohort.requested_at;
 
         self.queue.reason.end_contention(self.env.now);
-        tenure.check = Check::Due(self.env.now);
+        tenure.check =
+            if tenure.cohort.others { deferred(self.env.now) } else { Check::Due(self.env.now) };
         self.queue.phase = Phase::Holding(tenure);
         self.admit_readers(Some(expire), requested_at);
 
@@ -67,7 +68,9 @@ impl Machine<'_> {
         let Phase::Holding(tenure) = &mut self.queue.phase else { return };
 
         tenure.cohort.others = true;
-        tenure.check = Check::Due(self.env.now);
+        if !matches!(tenure.check, Check::Deferred(_)) {
+            tenure.check = deferred(self.env.now);
+        }
         self.check_share();
     }
 
@@ -85,7 +88,14 @@ impl Machine<'_> {
         let now = self.env.now;
         let Phase::Holding(tenure) = &mut self.queue.phase else { return false };
         let Some(front) = self.queue.waiters.front() else { return false };
-        if tenure.check.due().is_none_or(|due| now < due) {
+        let is_due = match tenure.check {
+            Check::Due(due) => now >= due,
+            Check::Deferred(due) => {
+                now >= due || !self.queue.waiters.all_can_wait(due + TRUSTED_FOR)
+            }
+            Check::Sent(_) => false,
+        };
+        if !is_due {
             return false;
         }
 
@@ -157,4 +167,9 @@ impl Machine<'_> {
             self.effects.wake.extend(waiter.resolve(Ok(lease)));
         }
     }
+}
+
+/// The readers that hold the share often end before this time, and then no check is needed.
+fn deferred(now: Instant) -> Check {
+    Check::Deferred(now + TRUSTED_FOR)
 }

@@ -84,3 +84,16 @@ fn demand_refuses_no_reader_for_a_writer_that_has_left() {
 
     assert!(!is_refused(&single_try));
 }
+
+#[test]
+fn reader_that_can_wait_causes_no_check_right_after_a_demand() {
+    let (mut key, reader, token) = reading();
+    let _held = reader.take_handed().expect("it holds the share");
+    key.at(START, |machine| machine.on_demand(token));
+    key.at(START, |machine| machine.join(&waiter_with(EXPIRE, EXPIRE, false)));
+    assert!(key.effects.check.is_none());
+
+    let due = START + Duration::from_millis(100);
+    key.at(due, |machine| machine.on_timer());
+    assert!(key.effects.check.is_some());
+}
