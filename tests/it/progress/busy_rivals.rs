@@ -14,7 +14,9 @@ use crate::common::{
 };
 
 simulated! {
-    alone: distant_process_waits_for_at_most_two_long_sections;
+    alone:
+        distant_process_waits_for_at_most_two_long_sections,
+        set_without_a_rival_is_not_refused_during_its_own_yields;
     [memory, redis]: rival_of_a_task_in_a_loop_gets_its_turn;
 }
 
@@ -131,5 +133,22 @@ async fn rival_of_a_task_in_a_loop_gets_its_turn(store: TestStore) {
             let sections = load.sections_before(&visitor, of_visitor).await;
             assert!(sections <= 2 * tasks, "{kind:?} for {body:?}: {sections} sections");
         }
+    }
+}
+
+async fn set_without_a_rival_is_not_refused_during_its_own_yields() {
+    let server = RedisServer::builder().user("polling", "word", "~* +@all -@pubsub").start();
+
+    for url in [server.url(), server.url_of_user("polling")] {
+        let locks = LockManager::connect(&url).await.expect("it runs");
+        for timeout in (0..10).map(ms) {
+            let options = PATIENT.retain(ms(50)).timeout(timeout);
+            for _ in 0..60 {
+                let set = locks.acquire_all(["hall", "room"], &options).await;
+                let _set = set.unwrap_or_else(|error| panic!("{timeout:?}: {error}"));
+                sleep(ms(5)).await;
+            }
+        }
+        locks.shutdown().await;
     }
 }
