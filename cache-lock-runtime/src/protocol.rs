@@ -14,6 +14,7 @@ pub(crate) mod messages;
 mod offer;
 mod permits;
 pub(crate) mod phase;
+mod rivals;
 mod tenure;
 #[cfg(all(test, feature = "redis"))]
 pub(crate) mod view;

@@ -24,8 +24,9 @@
 //! affects only a token that no section relies on.
 //!
 //! This file has the waiters and the timer. `requests` has what the manager sends, `responses` and
-//! `pushes` what it receives, `hold` what follows a section, `offers` a lease that is not taken,
-//! and `timeout` the end of a wait. The other submodules each add one feature.
+//! `pushes` what it receives, `hold` what follows a section, `turns` how long a cohort lasts,
+//! `offers` a lease that is not taken, and `timeout` the end of a wait. The other submodules each
+//! add one feature.
 
 use std::sync::Arc;
 
@@ -57,6 +58,7 @@ mod retain;
 #[cfg(test)]
 mod tests;
 mod timeout;
+mod turns;
 
 /// A view of one key for the duration of one event.
 #[derive(Debug)]

@@ -28,6 +28,10 @@ impl WaiterQueue {
         self.front.is_none()
     }
 
+    pub(super) fn has_several(&self) -> bool {
+        !self.others.is_empty()
+    }
+
     #[cfg(all(test, feature = "redis"))]
     pub(super) fn len(&self) -> usize {
         usize::from(self.front.is_some()) + self.others.len()

@@ -82,7 +82,7 @@ impl Shares {
             _ => AcquireResponse::Acquired {
                 fencing_tokens: TokenRange::NONE,
                 sent_at,
-                others: false,
+                others: 0,
                 distance: Duration::ZERO,
             },
         }

@@ -90,7 +90,7 @@ impl WaitingLists {
 
         // This store sends no demands, so a fair caller must assume that others wait.
         if let AcquireResponse::Acquired { others, .. } = response {
-            *others = request.arrived.is_some();
+            *others = u32::from(request.arrived.is_some());
         }
     }
 

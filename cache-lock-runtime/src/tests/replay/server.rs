@@ -384,7 +384,8 @@ impl ReplayServer {
                 // A plain command and a set do not look at the list.
                 let reads_list = !matches!(value, Value::Okay)
                     && !matches!(store_request, StoreRequest::OfSet(_));
-                let others_agree = others == *real_others || (!reads_list && !real_others);
+                let real_others = *real_others > 0;
+                let others_agree = others == real_others || (!reads_list && !real_others);
                 let tokens_agree = self.reserved(block, *fencing_tokens)?;
                 tokens_agree && others_agree
             }

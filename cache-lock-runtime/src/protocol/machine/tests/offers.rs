@@ -133,7 +133,7 @@ fn slow_caller_without_pushes_gets_new_offers_with_yields_between() {
         let granted = AcquireResponse::Acquired {
             fencing_tokens: TokenRange::new(8, 8),
             sent_at,
-            others: false,
+            others: 0,
             distance: Duration::ZERO,
         };
         key.at(sent_at, |machine| machine.on_response(&token, Ok(granted)));

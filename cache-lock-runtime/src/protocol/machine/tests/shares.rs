@@ -33,7 +33,7 @@ fn success(lane: Lane, sent_at: Instant) -> AcquireResponse {
         _ => AcquireResponse::Acquired {
             fencing_tokens: TokenRange::NONE,
             sent_at,
-            others: false,
+            others: 0,
             distance: Duration::ZERO,
         },
     }

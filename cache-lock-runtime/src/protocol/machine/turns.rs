@@ -1,0 +1,88 @@
+//! How long a new cohort lasts, and when it yields.
+
+use super::Machine;
+use crate::{
+    protocol::{
+        cohort::{Cohort, Yields},
+        effects::Waiting,
+        messages::RequestKind,
+        phase::Pending,
+    },
+    types::kind::Lane,
+    util::clock::Instant,
+};
+
+impl Machine<'_> {
+    /// The cohort of a lock or share that the server has granted. `listed` other managers wait.
+    pub(super) fn cohort_of_grant(
+        &mut self,
+        pending: &Pending,
+        sent_at: Instant,
+        listed: u32,
+    ) -> Cohort {
+        let now = self.env.now;
+
+        // Clients that poll get a lock only if they find it free. If this request has found it free,
+        // they have had their chance, so a manager with pushes need not yield to them later.
+        //
+        // A lock with `retain` is so rarely free that they would starve, so it still yields. But if
+        // another manager is listed, it grants the lock instead. After a mere yield, it could take
+        // the lock back before the retry of a distant waiter arrives.
+        let others = listed > 0 || pending.others;
+        let may_retain = pending.token.is_retainable() && !others;
+        let was_free = pending.would_find_it_free() && !may_retain;
+        let mut cohort = self.new_cohort(sent_at, others, was_free);
+
+        let is_set = self.queue.waiters.front().is_some_and(|front| front.settings.is_in_set);
+        cohort.may_have_overtaken = is_set && pending.would_find_it_free();
+
+        let waited = self.queue.rivals.end_wait(now);
+        match self.env.waiting {
+            Waiting::Listed => cohort.match_rivals(listed, waited, now),
+            Waiting::Polled => self.keep_yield_due(&mut cohort, &pending.kind),
+        }
+
+        cohort
+    }
+
+    /// `was_free`: this request found the lock free, so clients that poll have just had their
+    /// chance.
+    pub(super) fn new_cohort(&self, requested_at: Instant, others: bool, was_free: bool) -> Cohort {
+        let times = self.env.yield_times;
+        if self.env.waiting == Waiting::Polled {
+            return Cohort::among_pollers(requested_at, others, self.queue.backoff.distance, times);
+        }
+
+        let yields_from = self.yields(requested_at, was_free).due(requested_at, times);
+        let mut cohort = Cohort::new(requested_at, others, yields_from);
+        cohort.is_fair = self.queue.waiters.fair_arrival().is_some();
+        cohort.keep_fair_order(self.env.demandable);
+        cohort
+    }
+
+    fn yields(&self, requested_at: Instant, was_free: bool) -> Yields {
+        let now = self.env.now;
+        if self.env.lane == Lane::Read {
+            return Yields::Never;
+        }
+
+        if self.env.may_receive_pushes {
+            return if was_free { Yields::Never } else { Yields::WithPushes };
+        }
+
+        if self.queue.waiters.has_several() && !self.queue.rivals.are_recent(now) {
+            Yields::QueueAlone { round_trip: now - requested_at }
+        } else {
+            Yields::WithoutPushes
+        }
+    }
+
+    /// A pass lets no polling manager in, so it must not postpone the yield.
+    fn keep_yield_due(&mut self, cohort: &mut Cohort, kind: &RequestKind) {
+        if kind.old().is_some() {
+            cohort.yields_from = self.queue.yield_due;
+        } else {
+            self.queue.yield_due = cohort.yields_from;
+        }
+    }
+}

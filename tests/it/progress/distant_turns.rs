@@ -1,0 +1,107 @@
+//! Managers that are far from the server take longer turns, which must starve no other caller.
+
+use std::{cell::Cell, time::Duration};
+
+use cache_lock::{LockManager, LockOptions};
+use futures_util::future::join_all;
+use test_support::{Proxy, RedisServer, simulation::ROUND_TRIP};
+use tokio::time::{Instant, sleep};
+
+use crate::common::{
+    simulated::{ms, simulated},
+    store::PATIENT,
+};
+
+simulated! {
+    alone:
+        lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout,
+        near_manager_keeps_its_share_beside_distant_ones,
+        distant_queue_without_pushes_serves_its_callers_and_lets_pollers_in;
+}
+
+const BODY: Duration = ms(10);
+
+/// A manager with callers that each lock in a loop.
+struct Process {
+    locks: LockManager,
+    sections: Cell<u32>,
+    _path: Proxy,
+}
+
+impl Process {
+    async fn connect(server: &RedisServer, user: &str, round_trip: Duration) -> Self {
+        let path = Proxy::with_latency(server.port(), (round_trip - ROUND_TRIP) / 2);
+        let url = format!("redis://{user}:word@127.0.0.1:{}", path.port());
+        let locks = LockManager::connect(&url).await.expect("the server runs");
+
+        Self { locks, sections: Cell::new(0), _path: path }
+    }
+
+    async fn run(&self, callers: usize, options: LockOptions) {
+        let caller = async |_| loop {
+            let _guard = self.locks.acquire("room", &options).await.expect("it gets its turn");
+            sleep(BODY).await;
+            self.sections.set(self.sections.get() + 1);
+        };
+
+        join_all((0..callers).map(caller)).await;
+    }
+}
+
+fn server() -> RedisServer {
+    let server = RedisServer::builder().user("pushes", "word", "~* &* +@all");
+    server.user("polling", "word", "~* +@all -@pubsub").start()
+}
+
+/// Runs `test` while `load` goes on.
+async fn beside<T>(load: impl Future<Output = T>, test: impl Future<Output = ()>) {
+    tokio::select! {
+        biased;
+        _ = load => unreachable!("the callers never end"),
+        () = test => {}
+    }
+}
+
+async fn lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout() {
+    let server = server();
+    let busy = join_all((0..24).map(|_| Process::connect(&server, "pushes", ms(20)))).await;
+    let lone = Process::connect(&server, "pushes", ms(20)).await;
+
+    let visits = async {
+        for _ in 0..4 {
+            sleep(ms(100)).await;
+            drop(lone.locks.lock("room").await.expect("a round takes less than 2 s"));
+        }
+    };
+    beside(join_all(busy.iter().map(|process| process.run(4, PATIENT))), visits).await;
+}
+
+async fn near_manager_keeps_its_share_beside_distant_ones() {
+    let server = server();
+    let round_trips = [ROUND_TRIP, ms(20), ms(20)];
+    let all = join_all(round_trips.map(|time| Process::connect(&server, "pushes", time))).await;
+
+    beside(join_all(all.iter().map(|process| process.run(16, PATIENT))), sleep(ms(5000))).await;
+
+    let sections = Vec::from_iter(all.iter().map(|process| process.sections.get()));
+    let total: u32 = sections.iter().sum();
+    assert!(sections.iter().all(|own| own * 4 >= total), "{sections:?}");
+}
+
+async fn distant_queue_without_pushes_serves_its_callers_and_lets_pollers_in() {
+    let server = server();
+    let process = Process::connect(&server, "polling", ms(60)).await;
+
+    let other_library = async {
+        for _ in 0..10 {
+            sleep(ms(1000)).await;
+
+            let start = Instant::now();
+            while server.cli(&["SET", "room", "theirs", "NX", "PX", "5"]) != "OK" {
+                sleep(ms(10)).await;
+            }
+            assert!(start.elapsed() < ms(750), "three periods have passed without a yield");
+        }
+    };
+    beside(process.run(16, LockOptions::new()), other_library).await;
+}
