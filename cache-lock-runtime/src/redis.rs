@@ -350,6 +350,15 @@ impl Values for RedisStore {
             }
         })
     }
+
+    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {
+        Box::pin(async move {
+            if self.pushes(key) != Pushes::Unavailable {
+                self.call(key, Call::announce(key), give_up).await?;
+            }
+            Ok(())
+        })
+    }
 }
 
 impl fmt::Debug for RedisStore {

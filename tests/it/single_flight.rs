@@ -1,5 +1,6 @@
 //! Single flight: one caller computes, the others get its result, and none hangs when it fails.
 
+mod crowds;
 mod deadlines;
 mod encoding;
 mod failures;

@@ -36,6 +36,8 @@ use crate::{
 
 #[cfg(feature = "serde")]
 mod recorded;
+#[cfg(feature = "serde")]
+mod waiting;
 
 /// The state of one call of `single_flight`.
 pub(super) struct FlightCall<'a, T, K, P> {

@@ -204,6 +204,10 @@ impl Values for Namespaced<dyn Values> {
         let name = self.value_name(name);
         Box::pin(async move { self.inner.record(&name, token, text, lifetime, give_up).await })
     }
+
+    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {
+        Box::pin(async move { self.inner.announce(&self.qualify(key), give_up).await })
+    }
 }
 
 #[cfg(feature = "serde")]

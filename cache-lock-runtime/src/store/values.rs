@@ -25,6 +25,9 @@ pub(crate) trait Values: Send + Sync {
         lifetime: Duration,
         give_up: Instant,
     ) -> Response<'a, bool>;
+
+    /// Notifies the other managers that wait for a lock that its value is recorded.
+    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()>;
 }
 
 /// Names the record of a single flight's value. Each version of a key's value has its own record.

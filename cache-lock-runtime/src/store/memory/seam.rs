@@ -165,4 +165,9 @@ impl Values for MemoryStore {
     ) -> Response<'a, bool> {
         self.respond(|| self.record(name, token, text, lifetime))
     }
+
+    /// The waiters need no notification, since their turns take no time.
+    fn announce<'a>(&'a self, _: &'a LockKey, _: Instant) -> Response<'a, ()> {
+        self.respond(|| ())
+    }
 }

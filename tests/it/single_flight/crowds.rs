@@ -1,0 +1,115 @@
+//! Many processes wait for one recorded flight, and read its value without the lock.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, SingleFlightError};
+use futures_util::future::join_all;
+use test_support::{Proxy, RedisServer, Verdict};
+use tokio::time::{Instant, sleep};
+
+use super::HOUR;
+use crate::common::{
+    simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
+};
+
+simulated! {
+    alone:
+        all_get_the_value_soon_after_it_is_recorded,
+        long_computation_causes_no_further_reads;
+    [redis, cluster]: value_is_read_before_the_timeout_if_its_lock_stays_taken;
+}
+
+const VALUE: &str = "room:{room}:result";
+
+async fn flight(
+    locks: &LockManager,
+    options: LockOptions,
+    work: Duration,
+) -> Result<u8, LockError> {
+    let compute = async || {
+        sleep(work).await;
+        Ok::<_, LockError>(7)
+    };
+
+    let flight = SingleFlight::new().lock(options).record(HOUR);
+    locks.single_flight("room", &flight, compute).await.map_err(SingleFlightError::into_inner)
+}
+
+async fn all_get_the_value_soon_after_it_is_recorded() {
+    for rights in ["~* &* +@all", "~* +@all -@pubsub"] {
+        for work in [ms(10), ms(500), ms(1500)] {
+            let server = RedisServer::builder().user("app", "word", rights).start();
+            let path = Proxy::with_latency(server.port(), ms(9));
+            let url = format!("redis://app:word@127.0.0.1:{}", path.port());
+
+            let builder = LockManager::builder().namespace("shop");
+            let managers = join_all((0..40).map(|_| builder.clone().connect(&url))).await;
+            let managers =
+                Vec::from_iter(managers.into_iter().map(|locks| locks.expect("it runs")));
+
+            let start = Instant::now();
+            let calls = managers.iter().map(|locks| flight(locks, LockOptions::new(), work));
+            for value in join_all(calls).await {
+                assert_eq!(value.expect("the value is recorded in time"), 7);
+            }
+            assert!(start.elapsed() < work + ms(400), "{rights}, {work:?}: {:?}", start.elapsed());
+        }
+    }
+}
+
+async fn long_computation_causes_no_further_reads() {
+    for rights in ["~* &* +@all", "~* +@all -@pubsub"] {
+        let server = RedisServer::builder().user("app", "word", rights).start();
+        let reads = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&reads);
+        let path = Proxy::with_rule(server.port(), move |command, _| {
+            if command.iter().any(|word| word == VALUE) {
+                counted.fetch_add(1, SeqCst);
+            }
+            Verdict::Pass
+        });
+
+        let leader = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
+        let url = format!("redis://app:word@127.0.0.1:{}", path.port());
+        let waiter = LockManager::connect(&url).await.expect("it runs");
+
+        let waiting = async {
+            sleep(ms(100)).await;
+            flight(&waiter, PATIENT, Duration::ZERO).await
+        };
+        let counting = async {
+            sleep(ms(9000)).await;
+            reads.load(SeqCst)
+        };
+        let (led, waited, reads) =
+            tokio::join!(biased; flight(&leader, PATIENT, ms(10_000)), waiting, counting);
+
+        assert_eq!((led.ok(), waited.ok(), reads), (Some(7), Some(7), 1), "{rights}");
+    }
+}
+
+/// As if the holder had died between its write and its release.
+async fn value_is_read_before_the_timeout_if_its_lock_stays_taken(store: TestStore) {
+    let locks = store.manager().await;
+    let _dead = store.manager().await.lock("room").await.expect("it is free");
+    let server = match &store {
+        TestStore::Cluster(cluster) => cluster.primary(cluster.slot(VALUE)),
+        _ => store.server().expect("it has one"),
+    };
+
+    let call = || flight(&locks, LockOptions::new(), Duration::ZERO);
+    let write = async {
+        sleep(ms(1500)).await;
+        server.cli(&["SET", VALUE, "8", "PX", "60000"]);
+    };
+
+    let (leader, follower, ()) = tokio::join!(biased; call(), call(), write);
+    assert_eq!((leader.ok(), follower.ok()), (Some(8), Some(8)));
+}
