@@ -132,6 +132,7 @@ fn written(push: Push) -> String {
         Push::Yielded { key, token } => format!("yielded {token} {key}"),
         Push::Revoked { key, token } => format!("revoked {token} {key}"),
         Push::Done { key, group } => format!("done {group} {key}"),
+        Push::Recorded { .. } => unreachable!("no damage spells its word"),
         Push::Missed => unreachable!("no script publishes it"),
     }
 }
