@@ -22,7 +22,8 @@ use crate::common::{
 simulated! {
     alone:
         all_get_the_value_soon_after_it_is_recorded,
-        long_computation_causes_no_further_reads;
+        long_computation_causes_no_further_reads,
+        last_read_does_not_outlast_the_timeout;
     [redis, cluster]: value_is_read_before_the_timeout_if_its_lock_stays_taken;
 }
 
@@ -112,4 +113,23 @@ async fn value_is_read_before_the_timeout_if_its_lock_stays_taken(store: TestSto
 
     let (leader, follower, ()) = tokio::join!(biased; call(), call(), write);
     assert_eq!((leader.ok(), follower.ok()), (Some(8), Some(8)));
+}
+
+async fn last_read_does_not_outlast_the_timeout() {
+    let server = RedisServer::start();
+    let holder = LockManager::connect(&server.url()).await.expect("it runs");
+    let _held = holder.lock("room").await.expect("it is free");
+    let proxy = Proxy::start(server.port());
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+
+    let started = Instant::now();
+    let call = flight(&locks, LockOptions::new().timeout(ms(2000)), Duration::ZERO);
+    let silence = async {
+        sleep(ms(1850)).await;
+        proxy.swallow();
+    };
+
+    let (outcome, ()) = tokio::join!(biased; call, silence);
+    outcome.expect_err("the lock stays taken");
+    assert!(started.elapsed() <= ms(2001), "{:?}", started.elapsed());
 }

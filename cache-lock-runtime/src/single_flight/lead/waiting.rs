@@ -58,9 +58,12 @@ where
             &acquired,
             ControlFlow::Break(Err(SingleFlightError::Lock(error))) if error.is_contended()
         );
+
+        // A short timeout may end before the last read, which gets the rest of the call's attempt.
+        let give_up = self.manager.attempt_end(self.started, self.settings.expire);
         if is_contended
             && is_reading
-            && let Some(value) = reading.await
+            && let Some(Some(value)) = self.manager.driver.within(give_up, reading).await
         {
             return ControlFlow::Continue(Waited::FreshValue(value));
         }
