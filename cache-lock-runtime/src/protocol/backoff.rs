@@ -13,9 +13,9 @@ const LONGEST: Duration = Duration::from_millis(64);
 const WAIT_DIVISOR: u32 = 256;
 
 /// After a yield, the first manager on the waiting list pauses for up to this long.
-pub(super) const IN_YIELD: Duration = Duration::from_millis(4);
+const IN_YIELD: Duration = Duration::from_millis(4);
 /// The manager that has yielded pauses for up to this much longer.
-pub(super) const AFTER_YIELD: Duration = Duration::from_millis(2);
+const AFTER_YIELD: Duration = Duration::from_millis(2);
 
 /// The shortest pause and the divisor of slow polling.
 const SLOW_SHORTEST: Duration = Duration::from_millis(4);

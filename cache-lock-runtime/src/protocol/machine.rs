@@ -127,14 +127,14 @@ impl Machine<'_> {
     /// can share a script with those of the set's other locks. The first such request creates their
     /// common `token`.
     ///
-    /// During a yield, the waiter is refused, unless it is a single try. Its caller then requests this lock like any other,
+    /// During a short yield, the waiter is refused. Its caller then requests this lock like any other,
     /// and so waits for the end of the yield if it has the time.
     pub(crate) fn join_set(
         &mut self,
         waiter: &Arc<Waiter>,
         token: &mut Option<OwnerToken>,
     ) -> bool {
-        if self.queue.phase.is_yielding(self.env.now) && !waiter.settings.timeout.is_zero() {
+        if self.set_waits_for_yield() {
             self.effects.wake.extend(waiter.resolve(Err(Refusal::BUSY)));
             return false;
         }

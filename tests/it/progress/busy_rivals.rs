@@ -16,7 +16,9 @@ use crate::common::{
 simulated! {
     alone:
         distant_process_waits_for_at_most_two_long_sections,
-        set_without_a_rival_is_not_refused_during_its_own_yields;
+        set_without_a_rival_is_not_refused_during_its_own_yields,
+        set_keeps_its_position_during_a_yield,
+        poller_gets_a_lock_of_a_set_that_is_tried_in_a_loop;
     [memory, redis]: rival_of_a_task_in_a_loop_gets_its_turn;
 }
 
@@ -150,5 +152,45 @@ async fn set_without_a_rival_is_not_refused_during_its_own_yields() {
             }
         }
         locks.shutdown().await;
+    }
+}
+
+/// A manager without pushes yields after each section of 100 ms.
+async fn set_keeps_its_position_during_a_yield() {
+    let server = RedisServer::builder().user("polling", "word", "~* +@all -@pubsub").start();
+    let locks = LockManager::connect(&server.url_of_user("polling")).await.expect("it runs");
+    hold(&locks, Kind::Set, sleep(ms(100))).await;
+
+    let has_run = Cell::new(false);
+    let set = hold(&locks, Kind::Set, async { has_run.set(true) });
+    let later = async {
+        sleep(ms(1)).await;
+        let _hall = locks.acquire("hall", &PATIENT).await.expect("it gets its turn");
+        assert!(has_run.get(), "the set was overtaken");
+    };
+    tokio::join!(biased; set, later);
+}
+
+async fn poller_gets_a_lock_of_a_set_that_is_tried_in_a_loop() {
+    let server = RedisServer::builder().user("polling", "word", "~* +@all -@pubsub").start();
+    let url = server.url_of_user("polling");
+    let locks = LockManager::connect(&url).await.expect("it runs");
+    let poller = LockManager::connect(&url).await.expect("it runs");
+
+    let tries = async {
+        loop {
+            let _set = locks.acquire_all(["hall", "room"], &PATIENT.timeout(Duration::ZERO)).await;
+            sleep(ms(10)).await;
+        }
+    };
+    let visit = async {
+        sleep(ms(105)).await;
+        poller.lock("room").await
+    };
+
+    tokio::select! {
+        biased;
+        () = tries => {}
+        visited = visit => drop(visited.expect("the set leaves it free")),
     }
 }

@@ -67,4 +67,21 @@ impl KeyQueues {
         self.store.acquire(&together);
         waits
     }
+
+    /// Makes the turns of a set's locks end with that of its `last` one. After a yield, the locks are
+    /// requested one after another, and each would take its own round trips from then on.
+    pub(crate) fn align_turns<'a>(
+        self: &Arc<Self>,
+        earlier: impl Iterator<Item = &'a LockKey>,
+        last: &LockKey,
+        started: Instant,
+    ) {
+        let entry_of = |key: &LockKey| self.keys.get(key, Lane::Exclusive);
+        let Some(last) = entry_of(last) else { return };
+        let Some(last) = self.apply(&last, |machine| machine.cohort()) else { return };
+
+        for entry in earlier.filter_map(entry_of) {
+            self.apply(&entry, |machine| machine.align_turn(&last, started));
+        }
+    }
 }

@@ -1,16 +1,21 @@
 //! How long a new cohort lasts, and when it yields.
 
+use std::time::Duration;
+
 use super::Machine;
 use crate::{
     protocol::{
         cohort::{Cohort, Yields},
         effects::Waiting,
         messages::RequestKind,
-        phase::Pending,
+        phase::{Pending, Phase},
     },
     types::kind::Lane,
     util::clock::Instant,
 };
+
+/// More than twice as long as a yield on a near server.
+const LONG_YIELD: Duration = Duration::from_millis(15);
 
 impl Machine<'_> {
     /// The cohort of a lock or share that the server has granted. `listed` other managers wait.
@@ -36,6 +41,7 @@ impl Machine<'_> {
         let is_set = self.queue.waiters.front().is_some_and(|front| front.settings.is_in_set);
         cohort.may_have_overtaken = is_set && pending.would_find_it_free();
 
+        self.queue.round_trip = now - sent_at;
         let waited = self.queue.rivals.end_wait(now);
         match self.env.waiting {
             Waiting::Listed => cohort.match_rivals(listed, waited, now),
@@ -58,6 +64,31 @@ impl Machine<'_> {
         cohort.is_fair = self.queue.waiters.fair_arrival().is_some();
         cohort.keep_fair_order(self.env.demandable);
         cohort
+    }
+
+    /// A set that waits for a yield requests its locks one after another. On a distant server, the
+    /// round trip of a confirmed release has already left them free for long enough.
+    pub(super) fn set_waits_for_yield(&self) -> bool {
+        let is_confirmed = matches!(self.queue.phase, Phase::Yielded(_));
+        let was_long = is_confirmed && self.queue.round_trip >= LONG_YIELD;
+
+        self.queue.phase.is_yielding(self.env.now) && !was_long
+    }
+
+    pub(crate) fn cohort(&self) -> Option<Cohort> {
+        let Phase::Holding(tenure) = &self.queue.phase else { return None };
+        Some(tenure.cohort)
+    }
+
+    /// Aligns the turn with that of `last`, if a set that began at `started` has requested both and
+    /// no rival waits. An older turn is left alone, since one set after another could prolong it.
+    pub(crate) fn align_turn(&mut self, last: &Cohort, started: Instant) {
+        if let Phase::Holding(tenure) = &mut self.queue.phase
+            && tenure.cohort.requested_at >= started
+            && !tenure.cohort.others
+        {
+            tenure.cohort.end_with(last);
+        }
     }
 
     fn yields(&self, requested_at: Instant, was_free: bool) -> Yields {
