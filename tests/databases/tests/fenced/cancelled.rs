@@ -16,12 +16,12 @@ use crate::{
 };
 
 /// On shards, this collection is not on its database's primary shard.
-fn items_of(client: &Client) -> Collection<Document> {
+pub(crate) fn items_of(client: &Client) -> Collection<Document> {
     client.database("shop").collection("items")
 }
 
 /// Writes a document in a transaction that stays open.
-async fn block(client: &Client, which: &Document) -> Result<ClientSession, FenceError> {
+pub(crate) async fn block(client: &Client, which: &Document) -> Result<ClientSession, FenceError> {
     let mut session = client.start_session().await?;
     session.start_transaction().await?;
 
@@ -36,6 +36,11 @@ async fn is_waiting(observer: &Client) -> bool {
     let reply = observer.database("admin").run_command(command).await.expect("the server replies");
 
     !reply.get_array("inprog").expect("a list").is_empty()
+}
+
+/// Whether this is the cleanup's write that matches nothing.
+pub(crate) fn is_probe(command: &Document) -> bool {
+    command.to_string().contains("cache_lock")
 }
 
 /// Cancels a write that waits for a transaction, and returns the commands that follow.
@@ -83,8 +88,7 @@ pub(crate) async fn blocked_write_is_ended(uri: String) {
 
 async fn write_that_is_not_retryable_needs_no_cleanup(uri: String) {
     let sent = cancel(&uri, "retryWrites=false", Method::Update).await.expect("the server replies");
-    let is_cleanup =
-        |command: &Document| command.contains_key("update") || command.contains_key("killSessions");
+    let is_cleanup = |command: &Document| is_probe(command) || command.contains_key("killSessions");
 
     assert!(!sent.iter().any(is_cleanup), "{sent:?}");
 }

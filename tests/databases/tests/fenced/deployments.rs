@@ -23,7 +23,7 @@ pub(crate) struct Deployment {
     _others: Vec<MongoServer>,
 }
 
-fn mongod(options: &[&str]) -> Option<MongoServer> {
+pub(crate) fn mongod(options: &[&str]) -> Option<MongoServer> {
     if !MongoServer::has_mongod() {
         leave_out("transactions need mongod");
         return None;

@@ -1,0 +1,290 @@
+//! While a cancelled write is stuck on the server, the next writes under its key wait in the process.
+
+use std::{pin::pin, thread, time::Duration};
+
+use cache_lock::{FenceError, LockGuard, LockManager, LockOptions, MemoryStore};
+use mongodb::{
+    Client, ClientSession,
+    bson::{Document, doc},
+};
+use test_support::{Proxy, eventually};
+use tokio::{runtime, sync::oneshot, time::timeout};
+
+use crate::{
+    cancelled::{block, is_probe, items_of},
+    common::{HANG, run_cases, until},
+    deployments::{Deployment, admin, direct},
+    methods::Method,
+    replica_set::Commands,
+    rollback::elect,
+};
+
+/// A client whose writes of one document wait for the transaction of another client.
+struct Blocked {
+    /// The client's name, the document's ID and the lock's key.
+    name: &'static str,
+    client: Client,
+    commands: Commands,
+    lock: LockGuard,
+    rival: Client,
+    transaction: ClientSession,
+}
+
+async fn lock(namespace: &str, key: &str) -> LockGuard {
+    let locks = LockManager::builder().namespace(namespace).in_memory(MemoryStore::new());
+    let locks = locks.expect("the namespace is valid");
+
+    locks.acquire(key, &LockOptions::new()).await.expect("the lock is free")
+}
+
+impl Blocked {
+    /// The transaction has inserted the document, unless the method needs an existing one.
+    async fn new(uri: &str, name: &'static str, method: Method) -> Self {
+        Self::through(uri, &format!("{uri}/?appName={name}"), name, method).await
+    }
+
+    async fn through(uri: &str, own_uri: &str, name: &'static str, method: Method) -> Self {
+        let rival = Client::with_uri_str(uri).await.expect("the URI is valid");
+        let first = if method.inserts() {
+            doc! {}
+        } else {
+            doc! { "_id": name }
+        };
+        items_of(&rival).insert_one(first).await.expect("the server replies");
+
+        let transaction = block(&rival, &doc! { "_id": name }).await.expect("the server replies");
+        let (client, commands) = Commands::record(own_uri).await;
+        Self { name, client, commands, lock: lock("", name).await, rival, transaction }
+    }
+
+    /// Counts the client's writes on the server that have this further property.
+    async fn running(&self, property: Document) -> usize {
+        let mut command =
+            doc! { "currentOp": 1, "appName": self.name, "ns": { "$regex": "^shop" } };
+        command.extend(property);
+
+        let reply = self.rival.database("admin").run_command(command).await;
+        reply.expect("the server replies").get_array("inprog").expect("a list").len()
+    }
+
+    async fn write(&self, method: Method) -> Result<bool, FenceError> {
+        method.send(self.lock.fenced(&items_of(&self.client)), &doc! { "_id": self.name }).await
+    }
+
+    /// Cancels a write once the server runs it.
+    async fn cancel(&self, method: Method) {
+        let is_stuck = async || self.running(doc! { "writeConflicts": { "$gt": 0 } }).await > 0;
+
+        tokio::select! {
+            written = self.write(method) => panic!("{written:?}"),
+            () = until("the write is stuck", is_stuck) => {}
+        }
+    }
+
+    /// Cancels these many writes, each after `limit`. Returns the most that ran on the server.
+    async fn most_running(&self, method: Method, writes: usize, limit: Duration) -> usize {
+        let mut most = 0;
+
+        for _ in 0..writes {
+            timeout(limit, self.write(method)).await.expect_err("the document is blocked");
+            most = most.max(self.running(doc! {}).await);
+        }
+        most
+    }
+
+    /// Waits for probes, and returns all that the client has sent meanwhile.
+    async fn after_probes(&self, probes: usize) -> Vec<Document> {
+        let mut sent = self.commands.take();
+
+        eventually("the cleanup probes", || {
+            sent.extend(self.commands.take());
+            sent.iter().filter(|command| is_probe(command)).count() >= probes
+        })
+        .await;
+        sent
+    }
+
+    /// Ends the transaction, and checks that writes succeed again and that no session is kept.
+    async fn recover(mut self) {
+        self.transaction.commit_transaction().await.expect("the server replies");
+
+        let written = timeout(HANG, self.write(Method::Update)).await.expect("the wait ends");
+        assert!(written.expect("the server replies"));
+        timeout(HANG, self.client.shutdown()).await.expect("the sessions are returned");
+    }
+}
+
+/// Makes the commands of one client fail as `data` says.
+async fn fail(deployment: &Deployment, data: Document) {
+    let command = doc! { "configureFailPoint": "failCommand", "mode": "alwaysOn", "data": data };
+    admin(&deployment.members[0], command).await;
+}
+
+async fn upserts_do_not_stall_the_server(uri: String) {
+    let blocked = Blocked::new(&uri, "upserts", Method::Upsert).await;
+    blocked.cancel(Method::Upsert).await;
+
+    // Ten would stall the server, so the test would hang.
+    let most = blocked.most_running(Method::Upsert, 7, Duration::from_millis(300)).await;
+    assert!(most <= 3, "{most} writes were running");
+
+    blocked.recover().await;
+}
+
+async fn updates_do_not_pile_up(uri: String) {
+    let blocked = Blocked::new(&uri, "updates", Method::Update).await;
+
+    let most = blocked.most_running(Method::Update, 60, Duration::from_millis(50)).await;
+    assert!(most <= 5, "{most} writes were running");
+
+    blocked.recover().await;
+}
+
+async fn only_its_client_and_key_wait(uri: String) {
+    let mut blocked = Blocked::new(&uri, "others", Method::Upsert).await;
+    blocked.cancel(Method::Upsert).await;
+
+    let insert = async |lock: &LockGuard, client: &Client| {
+        let (items, new) = (items_of(client), doc! { "_id": fastrand::i64(..) });
+        let inserted = timeout(HANG, lock.fenced(&items).insert_one(&new)).await;
+        assert!(inserted.expect("it does not wait").expect("the server replies"));
+    };
+    insert(&blocked.lock, &blocked.rival).await;
+    insert(&lock("tenant", "others").await, &blocked.client).await;
+    for key in 0..600 {
+        insert(&lock("", &key.to_string()).await, &blocked.client).await;
+    }
+
+    let items = items_of(&blocked.client.clone());
+    let mut session = blocked.client.start_session().await.expect("a session");
+    let (fenced, own) = (blocked.lock.fenced(&items), doc! { "_id": "in a session" });
+    let inserted = timeout(HANG, fenced.session(&mut session).insert_one(&own)).await;
+    assert!(inserted.expect("it does not wait").expect("the server replies"));
+
+    // Five probes take longer than a gate waits for a silent cleanup.
+    blocked.commands.take();
+    let (next_holder, next) = (lock("", "others").await, doc! { "_id": "next" });
+    let fenced = next_holder.fenced(&items);
+    let mut waiting = pin!(fenced.insert_one(&next));
+    let sent = tokio::select! {
+        inserted = &mut waiting => panic!("{inserted:?}"),
+        sent = blocked.after_probes(7) => sent,
+    };
+    assert!(sent.iter().all(|command| is_probe(command) || command.contains_key("killSessions")));
+
+    blocked.transaction.commit_transaction().await.expect("the server replies");
+    assert!(timeout(HANG, waiting).await.expect("the wait ends").expect("the server replies"));
+}
+
+/// The first runtime stays idle after it has spawned the cleanup.
+async fn idle_runtime_blocks_no_other(uri: String) {
+    let blocked = Blocked::new(&uri, "idle", Method::Update).await;
+    let (cancelled, receiver) = oneshot::channel();
+
+    thread::spawn(move || {
+        let idle = runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        idle.block_on(blocked.cancel(Method::Update));
+        assert!(cancelled.send((blocked, idle)).is_ok());
+    });
+    let (blocked, idle) = receiver.await.expect("the write is cancelled");
+
+    let (items, other) = (items_of(&blocked.client), doc! { "_id": "beside an idle runtime" });
+    let inserted = timeout(HANG, blocked.lock.fenced(&items).insert_one(&other)).await;
+    idle.shutdown_background();
+    assert!(inserted.expect("the wait ends").expect("the server replies"));
+}
+
+async fn refused_kills_leave_one_write(deployment: &Deployment) {
+    let refusal = doc! { "failCommands": ["killSessions"], "appName": "free", "errorCode": 8000 };
+    fail(deployment, refusal).await;
+
+    let blocked = Blocked::new(&deployment.uri, "free", Method::Update).await;
+    blocked.cancel(Method::Update).await;
+    let most = blocked.most_running(Method::Update, 40, Duration::from_millis(50)).await;
+    assert!(most <= 2, "{most} writes were running");
+
+    blocked.commands.take();
+    let sent = blocked.after_probes(4).await;
+    assert!(blocked.running(doc! {}).await <= 2);
+    assert!(sent.iter().filter(|command| !is_probe(command)).count() <= 1, "{sent:?}");
+
+    blocked.recover().await;
+}
+
+async fn unanswered_kill_delays_no_write(deployment: &Deployment) {
+    let silence = doc! {
+        "failCommands": ["killSessions"],
+        "appName": "silent",
+        "blockConnection": true,
+        "blockTimeMS": 600_000,
+    };
+    fail(deployment, silence).await;
+
+    let mut blocked = Blocked::new(&deployment.uri, "silent", Method::Update).await;
+    blocked.cancel(Method::Update).await;
+    let sent = blocked.after_probes(3).await;
+    let stuck_session = sent[0].get("lsid");
+
+    blocked.transaction.commit_transaction().await.expect("the server replies");
+    let written = timeout(HANG, blocked.write(Method::Update)).await.expect("the wait ends");
+    assert!(written.expect("the server replies"));
+
+    // The kill may still arrive.
+    assert_ne!(blocked.commands.take().last().expect("the write").get("lsid"), stuck_session);
+}
+
+/// As before MongoDB 8, for a filter without the shard key.
+async fn refused_probe_is_replaced(deployment: &Deployment) {
+    let refusal = doc! { "failCommands": ["findAndModify"], "appName": "old", "errorCode": 61 };
+    fail(deployment, refusal).await;
+
+    let blocked = Blocked::new(&deployment.uri, "old", Method::Upsert).await;
+    blocked.cancel(Method::Upsert).await;
+    tokio::select! {
+        written = blocked.write(Method::Update) => panic!("{written:?}"),
+        _ = blocked.after_probes(4) => {}
+    }
+
+    blocked.recover().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_wait_for_a_stuck_one() {
+    let Some(deployment) = Deployment::one_member() else { return };
+
+    run_cases!(
+        upserts_do_not_stall_the_server(deployment.uri.clone()),
+        updates_do_not_pile_up(deployment.uri.clone()),
+        only_its_client_and_key_wait(deployment.uri.clone()),
+        idle_runtime_blocks_no_other(deployment.uri.clone()),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cleanup_copes_with_failing_commands() {
+    let Some(deployment) = Deployment::one_member() else { return };
+
+    refused_kills_leave_one_write(&deployment).await;
+    refused_probe_is_replaced(&deployment).await;
+    unanswered_kill_delays_no_write(&deployment).await;
+}
+
+/// The client's old connections go silent, as when their server is cut off.
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_ends_after_a_failover_on_three_members() {
+    let Some(deployment) = Deployment::three_members().await else { return };
+    let proxy = Proxy::start(deployment.members[0].port());
+    let uri = format!("mongodb://127.0.0.1:{}/?directConnection=true&appName=cut", proxy.port());
+
+    let blocked = Blocked::through(&deployment.uri, &uri, "cut", Method::Upsert).await;
+    blocked.cancel(Method::Upsert).await;
+    blocked.after_probes(3).await;
+
+    proxy.swallow();
+    elect(&[direct(&deployment.members[1]).await]).await;
+    proxy.lead_to(deployment.members[1].port());
+    proxy.pass();
+
+    let written = timeout(HANG, blocked.write(Method::Upsert)).await.expect("the wait ends");
+    assert!(written.expect("the new primary replies"));
+}
