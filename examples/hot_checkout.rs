@@ -8,7 +8,7 @@
 
 use std::{collections::HashSet, env, time::Duration};
 
-use cache_lock::{LockError, LockManager, cache_lock};
+use cache_lock::{FenceError, LockError, LockManager, cache_lock};
 use mongodb::{Client, Collection, bson::doc, options::ReadPreference};
 use serde::Deserialize;
 use tokio::{task::JoinSet, time::sleep};
@@ -78,19 +78,28 @@ async fn click(shop: Shop, buyer: u32) -> Result<bool, Error> {
             Err(error) => error,
         };
 
-        let may_succeed = match error.downcast_ref() {
-            // Too many buyers were waiting, so nothing was sold to this one.
-            Some(LockError::Contended { .. }) => true,
-            // The outcome is unknown, as when the group's process was killed. `buy` finds any order.
-            Some(LockError::GroupFailed { .. } | LockError::Lost { .. }) => true,
-            _ => false,
-        };
-        if !may_succeed || retries == 5 {
+        if !may_succeed(&error) || retries == 5 {
             return Err(error);
         }
 
         retries += 1;
         sleep(Duration::from_secs(retries)).await;
+    }
+}
+
+/// After an unknown outcome, the next `buy` finds any order that was placed.
+fn may_succeed(error: &Error) -> bool {
+    // A buyer who was alone in the group gets the body's own error.
+    if let Some(error) = error.downcast_ref::<FenceError>() {
+        return matches!(error, FenceError::MongoDb(_) | FenceError::Stale { problem: None, .. });
+    }
+
+    match error.downcast_ref() {
+        // Too many buyers were waiting, so nothing was sold to this one.
+        Some(LockError::Contended { .. }) => true,
+        // The outcome is unknown, as when the group's process was killed.
+        Some(LockError::GroupFailed { .. } | LockError::Lost { .. }) => true,
+        _ => false,
     }
 }
 

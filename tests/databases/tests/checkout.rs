@@ -277,3 +277,39 @@ async fn buyers_beyond_max_waiters_retry() {
     }
     Item::read(&db, "phone").await.audit(1010);
 }
+
+#[tokio::test]
+async fn lone_buyer_learns_of_an_order_whose_write_has_failed() {
+    let mongo = MongoServer::with(&["--setParameter", "enableTestCommands=1"]);
+    let db = stocked(mongo.uri(), "phone", 1).await;
+
+    // The server applies the sale, and then reports an error.
+    let error = doc! { "code": 64, "errmsg": "waiting for replication timed out" };
+    let command = doc! {
+        "configureFailPoint": "failCommand",
+        "mode": { "times": 1 },
+        "data": { "failCommands": ["update"], "writeConcernError": error },
+    };
+    db.client().database("admin").run_command(command).await.expect("test commands are enabled");
+
+    let locks = LockManager::in_memory();
+    let has_unit = locks.scope(hot::call_with_retries(db.clone(), 7)).await;
+
+    assert!(has_unit.expect("the retry finds the order"));
+    assert_eq!(locks.stats().acquired, 2);
+    Item::read(&db, "phone").await.audit(1);
+}
+
+#[tokio::test]
+async fn lone_buyer_does_not_retry_a_damaged_fence() {
+    let mongo = MongoServer::private();
+    let db = stocked(mongo.uri(), "phone", 1).await;
+    let damage = doc! { "$set": { "fence": "7" } };
+    db.collection::<Item>("items").update_one(doc! {}, damage).await.expect("the server replies");
+
+    let locks = LockManager::in_memory();
+    let error = locks.scope(hot::call_with_retries(db, 7)).await.expect_err("it cannot be fenced");
+
+    assert!(error.to_string().contains("instead of a number"), "{error}");
+    assert_eq!(locks.stats().acquired, 1);
+}

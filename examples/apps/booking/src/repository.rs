@@ -40,6 +40,10 @@ impl From<FenceError> for RepositoryError {
     fn from(error: FenceError) -> Self {
         match error {
             FenceError::MongoDb(error) => Self::Mongo(error),
+            // No retry can succeed until the field is repaired.
+            FenceError::Stale { problem: Some(problem), .. } => {
+                Self::Corrupt { collection: "slots", problem: problem.into() }
+            }
             error => Self::Fence(error),
         }
     }

@@ -208,3 +208,19 @@ async fn a_stored_idempotency_key_creates_no_second_slot() {
     assert_eq!(opened.restored.documents("slots").await, before);
     opened.restored.discard().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_fence_is_not_reported_as_a_locked_slot() {
+    let opened = Opened::new(RELEASES[0]).await;
+    let olga = opened.login(ORGANISER).await;
+    let stored = opened.restored.documents("slots").await;
+    let free = stored.iter().find(|slot| booker(slot).is_none()).expect("a slot is free");
+
+    let id = text(free, "_id");
+    let slots = opened.restored.database.collection::<Document>("slots");
+    let damage = doc! { "$set": { "fence": "7" } };
+    slots.update_one(doc! { "_id": id }, damage).await.expect("it writes");
+
+    problem(&opened.service.book(id, &olga).await, 500);
+    opened.restored.discard().await;
+}
