@@ -234,9 +234,9 @@ fn check_return_type(ty: &Type, args: &Args, errors: &mut Errors) {
     let skips = args.skip_if_locked.is_some();
 
     match ty {
-        Type::ImplTrait(_) => errors.on(
+        Type::ImplTrait(_) if args.or_else.is_none() => errors.on(
             ty,
-            format!("an `impl Trait` return type cannot carry a lock failure; return `Result<{shown}, E>`"),
+            format!("an `impl Trait` return type cannot carry a lock failure; return `Result<{shown}, E>` or add `or_else = path`, which must yield the body's type and check `may_have_taken_effect()` before any retry"),
         ),
         Type::Never(_) => {
             errors.on(ty, "this function never returns, so its lock would not be released; put `#[cache_lock]` on a function that returns");

@@ -298,6 +298,7 @@ impl From<&Self> for LockKey {
     label = "this is not a `LockKeyPart`",
     note = "a key part can be an integer, a string, a `bool`, a `char`, a `Uuid` or `ObjectId` (behind features), or a reference to one",
     note = "for a struct or a wrapper, use a field, as in `{{user.id}}` or `{{p.0}}`, or destructure the parameter, as in `Path(p): Path<u64>`",
+    note = "if the wrapper's field is private, as in actix-web's `Path`, lock a function that takes the inner value, and pass it `p.into_inner()`",
     note = "for a float, pass an integer, such as cents for a price, or a string",
     note = "for an `Option`, decide what `None` means before the call, and pass a plain value",
     note = "for a type from another crate, pass a string, as in `&id.to_string()`",
