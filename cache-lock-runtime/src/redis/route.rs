@@ -11,3 +11,4 @@ mod slot_map;
 pub(super) mod target;
 mod topology;
 pub(super) mod url;
+mod url_errors;

@@ -34,9 +34,15 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, and sends nothing.
-    pub(super) async fn open(address: &Address, settings: &RedisSettings) -> io::Result<Self> {
+    /// Connects, and sends nothing. It calls `on_accept` before the handshake of TLS.
+    pub(super) async fn open(
+        address: &Address,
+        settings: &RedisSettings,
+        on_accept: impl FnOnce(),
+    ) -> io::Result<Self> {
         let socket = Socket::connect(address.info.addr(), &address.lookups, settings).await?;
+        on_accept();
+
         let transport: Box<dyn Transport> = Box::new(socket.clone());
         #[cfg(feature = "tls-no-provider")]
         let transport = match &address.tls {

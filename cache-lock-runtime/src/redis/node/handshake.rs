@@ -48,8 +48,10 @@ pub(crate) async fn open(
     credentials: Option<&Credentials>,
     settings: &RedisSettings,
     naming: Names,
+    on_accept: impl Fn(),
 ) -> Result<Connection, HandshakeError> {
-    let mut connection = Connection::open(address, settings).await.map_err(RedisError::from)?;
+    let mut connection =
+        Connection::open(address, settings, &on_accept).await.map_err(RedisError::from)?;
 
     let info = address.info.redis_settings();
     let of_address = Credentials::of(info);
@@ -90,7 +92,8 @@ pub(crate) async fn open(
             let Some(password) = credentials.and_then(Credentials::without_user) else {
                 return Err(HandshakeError::Other(error));
             };
-            return Box::pin(open(address, dialect, Some(&password), settings, naming)).await;
+            let again = open(address, dialect, Some(&password), settings, naming, on_accept);
+            return Box::pin(again).await;
         }
         (Some(error), _) => return Err(HandshakeError::Other(error)),
         (None, Some(error)) => return Err(HandshakeError::Select(error)),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use redis::{ErrorKind, ProtocolVersion, RedisError};
+use redis::{ConnectionAddr, ErrorKind, ProtocolVersion, RedisError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
@@ -97,6 +97,8 @@ pub(crate) struct Server {
     pub(super) has_replied: AtomicBool,
     /// The last connection attempt is waiting for the credentials provider.
     is_logging_in: AtomicBool,
+    /// The port has accepted a connection since the last attempt began.
+    has_accepted: AtomicBool,
     connections: Arc<AtomicUsize>,
 }
 
@@ -169,6 +171,7 @@ impl Server {
             metrics,
             has_replied: AtomicBool::new(false),
             is_logging_in: AtomicBool::new(false),
+            has_accepted: AtomicBool::new(false),
             connections: Arc::default(),
         }
     }
@@ -201,6 +204,7 @@ impl Server {
         let end = Instant::now() + self.settings.connect_timeout;
         let mut attempts = FuturesUnordered::new();
         let mut wait = self.settings.attempt;
+        self.has_accepted.store(false, Relaxed);
 
         while Instant::now() < end {
             attempts.push(self.connect_to_primary());
@@ -220,6 +224,8 @@ impl Server {
 
     /// Opens a connection that only logs in, which takes one request.
     pub(crate) async fn connect_for_one_command(&self) -> Result<Session, BackendError> {
+        self.has_accepted.store(false, Relaxed);
+
         let connecting = self.log_in(&self.endpoint.address, Names::Omit);
         timeout(self.settings.connect_timeout, connecting).await.map_err(|_| self.why_slow())?
     }
@@ -234,12 +240,24 @@ impl Server {
             return error;
         }
 
-        let message = "the server did not accept a connection in time";
-        let error = BackendError::new(BackendErrorKind::Timeout, message);
+        let error = BackendError::new(BackendErrorKind::Timeout, self.describe_silence());
 
         match &self.endpoint.failover {
             Some(failover) => failover.why_unknown().unwrap_or_else(|| failover.explain(error)),
             None => error,
+        }
+    }
+
+    fn describe_silence(&self) -> &'static str {
+        let is_unix = matches!(self.endpoint.address.info.addr(), ConnectionAddr::Unix(_));
+
+        if !self.has_accepted.load(Relaxed) {
+            "the server did not accept a connection in time"
+        } else if is_unix || self.has_replied.load(Relaxed) {
+            "the server accepted a connection but did not reply in time"
+        } else {
+            "the server accepted a connection but did not reply in time; it may be busy, or the \
+             URL may have the wrong one of `redis://` and `rediss://`"
         }
     }
 
@@ -336,11 +354,11 @@ impl Server {
         let lacks = &self.capabilities.lacks_resp3;
         let mut dialect = if lacks.load(Relaxed) { Dialect::Resp2 } else { Dialect::Resp3 };
         let mut closed = 0;
+        let on_accept = || self.has_accepted.store(true, Relaxed);
 
         let mut connection = loop {
-            match handshake::open(address, dialect, credentials.as_ref(), &self.settings, names)
-                .await
-            {
+            let login = credentials.as_ref();
+            match handshake::open(address, dialect, login, &self.settings, names, on_accept).await {
                 Ok(connection) => break connection,
                 Err(HandshakeError::Hello(error)) => {
                     lacks.store(lacks_resp3(&error), Relaxed);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::{
     query::Query,
-    url::{self, ONE_NODE, Parsed, QUORUM, SERVER_PORT, unreadable},
+    url::{self, ONE_NODE, Parsed, QUORUM, SERVER_PORT},
+    url_errors::{unescaped, unreadable},
 };
 use crate::{
     redis::node::{address::Address, settings::RedisSettings},
@@ -52,7 +53,7 @@ impl QuorumServers {
             ));
         }
 
-        if let Some(why) = url::unescaped(written) {
+        if let Some(why) = unescaped(written) {
             return Err(refused(why));
         }
 

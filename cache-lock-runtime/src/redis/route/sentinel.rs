@@ -248,9 +248,11 @@ impl Sentinels {
 
     /// Connects, and subscribes to failovers where that is possible.
     async fn connect(&self, sentinel: &Address) -> Result<Connection, RedisError> {
+        let open =
+            |dialect| handshake::open(sentinel, dialect, None, &self.settings, Names::Send, || {});
+
         if sentinel.info.redis_settings().protocol() != ProtocolVersion::RESP2 {
-            match handshake::open(sentinel, Dialect::Resp3, None, &self.settings, Names::Send).await
-            {
+            match open(Dialect::Resp3).await {
                 Ok(mut connection) => {
                     connection.send(cmd("SUBSCRIBE").arg(SWITCHED));
                     failure::refusal(connection.next().await)?;
@@ -261,9 +263,7 @@ impl Sentinels {
             }
         }
 
-        handshake::open(sentinel, Dialect::Resp2, None, &self.settings, Names::Send)
-            .await
-            .map_err(HandshakeError::into_inner)
+        open(Dialect::Resp2).await.map_err(HandshakeError::into_inner)
     }
 
     /// The primary that a sentinel names.

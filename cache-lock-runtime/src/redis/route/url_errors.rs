@@ -1,0 +1,222 @@
+//! Explains why a URL cannot be read.
+//!
+//! No explanation quotes the URL, since any part of it may be a password.
+
+use crate::types::error::{BackendError, BackendErrorKind};
+
+const SCHEMES: [&str; 13] = [
+    "redis",
+    "rediss",
+    "valkey",
+    "valkeys",
+    "unix",
+    "redis+unix",
+    "valkey+unix",
+    "redis-sentinel",
+    "rediss-sentinel",
+    "redis-cluster",
+    "rediss-cluster",
+    "redis-quorum",
+    "rediss-quorum",
+];
+
+/// A byte-order mark, a zero-width space and a word joiner.
+const INVISIBLE: [char; 3] = ['\u{feff}', '\u{200b}', '\u{2060}'];
+
+/// The error for an invalid URL. It shows only a known scheme.
+pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
+    let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
+    let why = text_before_scheme(scheme).unwrap_or(why).trim();
+
+    let shown = match SCHEMES.contains(&scheme) {
+        true => format!("this `{scheme}://` URL"),
+        false => "this URL".to_owned(),
+    };
+
+    let message = format!("{shown} cannot be read as a Redis URL ({why}); {}", hint(scheme));
+    BackendError::new(BackendErrorKind::Configuration, message)
+}
+
+fn hint(scheme: &str) -> &'static str {
+    match scheme {
+        "rediss" | "rediss-sentinel" | "rediss-cluster" | "rediss-quorum"
+            if !cfg!(feature = "tls-no-provider") =>
+        {
+            "for TLS, build cache-lock with the feature `tls`"
+        }
+        _ if scheme.contains("sentinel") => {
+            "expected `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME[&node=host:port]..`, with a `node` for each further sentinel"
+        }
+        _ if scheme.contains("quorum") || scheme.contains("redlock") => {
+            "expected `redis-quorum://[user[:password]@]host[:port][/database]?node=host:port&node=host:port[&restart_wait=10s]`"
+        }
+        _ if scheme.contains("cluster") => {
+            "expected `redis-cluster://[user[:password]@]host[:port][?node=host:port[&node=host:port]..]`"
+        }
+        _ => {
+            "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path`, `redis-sentinel://..`, `redis-cluster://..` or `redis-quorum://..`"
+        }
+    }
+}
+
+/// Such text also causes other errors, which would be misleading.
+fn text_before_scheme(scheme: &str) -> Option<&'static str> {
+    if scheme.contains(INVISIBLE) {
+        return Some("it begins with an invisible character, such as a byte-order mark");
+    }
+
+    scheme
+        .contains(['=', ' ', '\n'])
+        .then_some("it has other text before its scheme, such as a variable's name or a command")
+}
+
+/// Finds out what redis-rs reports only as "did not parse".
+pub(super) fn syntax_error(url: &str) -> &'static str {
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return match url {
+            "" => "it is empty",
+            _ if url.starts_with(['$', '%', '{']) => "it looks like an unexpanded variable",
+            _ => "it does not begin with a scheme",
+        };
+    };
+    if !SCHEMES.contains(&scheme) {
+        return "its scheme is not supported";
+    }
+
+    let login_and_address = rest.split(['/', '?']).next().unwrap_or_default();
+    let address = login_and_address.rsplit('@').next().unwrap_or_default();
+    if address.contains([',', ';']) {
+        return "it lists several servers; in the URL of Sentinel, a cluster or a quorum, name each further one with `node`";
+    }
+
+    address_error(address)
+}
+
+fn address_error(address: &str) -> &'static str {
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if !port.contains(']') => (host, port),
+        _ => (address, ""),
+    };
+
+    if address.contains(|c: char| c.is_whitespace() || INVISIBLE.contains(&c)) {
+        "its address has a space or an invisible character"
+    } else if address.contains(['$', '{', '<']) {
+        "its address has an unexpanded variable or a placeholder"
+    } else if host.contains(':') && !host.starts_with('[') {
+        "its address has several colons; an IPv6 address needs brackets, and a password needs an `@` after it"
+    } else if !port.is_empty() && port.parse::<u16>().is_err() {
+        "its port is not a number up to 65535, or a password lacks its `@`"
+    } else if host.is_empty() {
+        "it has no host"
+    } else {
+        "its host is not a valid name or address"
+    }
+}
+
+/// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as
+/// another part of the URL, and shown.
+pub(super) fn unescaped(url: &str) -> Option<&'static str> {
+    // Neither character belongs in a host or a port.
+    let address = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let host = address.split(['/', '?']).next().unwrap_or_default();
+    let host = if url.contains("://") && url.contains('@') {
+        host.rsplit_once('@').map_or("", |(_, host)| host)
+    } else {
+        host
+    };
+    if host.contains(',') && address.contains('=') {
+        return Some(
+            "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`",
+        );
+    }
+
+    let quotes = ['"', '\''];
+    if url.starts_with(quotes) || (url.ends_with(quotes) && !url.contains('?')) {
+        return Some("it has a quote that does not enclose all of it");
+    }
+
+    if let Some((before, after)) = url.split_once('#') {
+        let is_in_secret = after.contains('@') || before.to_ascii_lowercase().contains("pass");
+        return Some(if is_in_secret {
+            "a `#` in a user or password is written `%23`"
+        } else {
+            "a Redis URL has no part after a `#`; remove it, or name a Sentinel service with `sentinelServiceName`"
+        });
+    }
+
+    let (scheme, rest) = url.split_once("://")?;
+    if scheme.ends_with("unix") {
+        return None; // Its password is in the query, where these characters are allowed.
+    }
+
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if query.contains('@') {
+        return Some(if scheme.ends_with("sentinel") {
+            "an `@` after the `?` is written `%40`, and a `?` in a user or password `%3F`"
+        } else {
+            "a `?` in a user or password is written `%3F`"
+        });
+    }
+
+    let (_, path) = address.split_once('/')?;
+    path.contains('@').then_some("a `/` in a user or password is written `%2F`")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::redis::{node::settings::RedisSettings, route::url::parse};
+
+    fn refusal(url: &str) -> Option<String> {
+        let error = parse(url, &RedisSettings::default()).err()?;
+        Some(format!("{error} {error:?}"))
+    }
+
+    #[test]
+    fn each_refusal_names_its_cause_and_quotes_nothing() {
+        for (url, cause) in [
+            ("", "it is empty"),
+            ("hunter2", "does not begin with a scheme"),
+            ("hunter2:6379", "does not begin with a scheme"),
+            ("redis-cli -h example.org -a hunter2", "does not begin with a scheme"),
+            ("${hunter2}", "unexpanded variable"),
+            ("redis://example.org/hunter2", "database"),
+            ("hunter2://example.org", "scheme is not supported"),
+            ("\u{feff}redis://hunter2", "byte-order mark"),
+            ("REDIS_URL=redis://hunter2", "before its scheme"),
+            ("REDIS_URL=\"redis://hunter2\"", "before its scheme"),
+            ("REDIS_URL=redis-sentinel://hunter2", "before its scheme"),
+            ("redis-cli -a hunter2 -u redis://example.org", "before its scheme"),
+            ("redis://hunter2:65536", "its port"),
+            ("redis://ann:hunter2", "its port"),
+            ("redis://[::1]:hunter2", "its port"),
+            ("redis-cluster://example.org:hunter2", "its port"),
+            ("redis://hunter2:${PORT}", "unexpanded variable"),
+            ("redis://hunter2:6379,other:6379", "several servers"),
+            ("redis://hunter2:6379,redis://other:6379", "several servers"),
+            ("redis://:hunter2@::1", "brackets"),
+            ("redis://:hunter2@[::1", "its host"),
+            ("redis://:hunter2@", "no host"),
+            ("redis://example.org -a hunter2", "a space"),
+        ] {
+            let error = refusal(url).unwrap_or_else(|| panic!("{url} is accepted"));
+            assert!(error.contains(cause) && !error.contains("hunter2"), "{url}: {error}");
+        }
+    }
+
+    #[test]
+    fn secret_is_not_quoted_from_any_position() {
+        for url in [
+            "redis://ann:word@example.org:99999/2?protocol=resp3",
+            "redis://example.org/two",
+            "unix:///run/redis.sock?db=two",
+            "redis-sentinel://example.org?sentinelServiceName=main&node=other:x",
+            "example.org:6379",
+        ] {
+            for position in 0..=url.len() {
+                let (before, after) = url.split_at(position);
+                let error = refusal(&format!("{before}hunter2{after}")).unwrap_or_default();
+                assert!(!error.contains("hunter2") && !error.contains("did not parse"), "{error}");
+            }
+        }
+    }
+}
