@@ -91,6 +91,9 @@ if [ "$mode" = --all ]; then
         exit 1
     fi
 
+    # Debian keeps the server's programs off the PATH.
+    compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || wants initdb postgresql postgresql-server postgresql
+
     wants shellcheck shellcheck ShellCheck shellcheck
     has actionlint || from_conda actionlint actionlint actionlint
     has actionlint || lacks_unpackaged actionlint actionlint

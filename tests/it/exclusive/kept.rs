@@ -1,12 +1,13 @@
 //! `hold_at_least`: a lock stays taken for a minimum time, however short its section is.
 
-use std::{pin::pin, time::Duration};
+use std::{cell::Cell, pin::pin, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockManager, LockOptions, OnLost, ReleaseOutcome, cache_lock,
 };
+use futures_util::future::join_all;
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, interval, sleep};
 
 use crate::common::{
     monitor::Monitor,
@@ -26,6 +27,7 @@ simulated! {
         waiter_tries_once_more_before_it_reports_contention;
     alone:
         call_waits_until_its_lock_is_kept_despite_background_release,
+        job_on_unaligned_timers_needs_almost_its_whole_period,
         waiters_rarely_poll_kept_lock;
 }
 
@@ -227,4 +229,28 @@ async fn lost_lease_keeps_nothing(store: TestStore) {
     late.lost().await;
     late.release().await.expect("no failure");
     release(there.acquire("job", &PATIENT).await.expect("the lease before ends")).await;
+}
+
+/// Three processes start 3 s apart, and each tries a job every 10 s from its own start.
+async fn job_on_unaligned_timers_needs_almost_its_whole_period() {
+    for (hold, runs_per_period) in [(ms(2000), 3), (ms(9500), 1)] {
+        let server = RedisServer::start();
+        let options = PATIENT.hold_at_least(hold);
+        let runs = Cell::new(0);
+
+        let process = async |number: u64| {
+            sleep(ms(3000 * number)).await;
+            let locks = LockManager::connect(&server.url()).await.expect("it runs");
+
+            let mut ticks = interval(ms(10_000));
+            for _ in 0..5 {
+                ticks.tick().await;
+                let won = locks.try_acquire("job", &options).await.expect("no failure");
+                runs.set(runs.get() + u32::from(won.is_some()));
+            }
+        };
+        join_all((0..3).map(process)).await;
+
+        assert_eq!(runs.get(), 5 * runs_per_period, "{hold:?}");
+    }
 }
