@@ -30,6 +30,8 @@ const SHORT_PROBE: Duration = Duration::from_millis(100);
 const LONG_PROBE: Duration = Duration::from_secs(1);
 /// A long probe occupies a connection while it waits, and the driver's default pool has ten.
 static LONG_PROBES: Semaphore = Semaphore::const_new(4);
+/// While all long probes are taken, a cleanup polls with probes of this length.
+const POLL: Duration = Duration::from_millis(25);
 
 /// The time that a probe gets for its connection and its round trip. It doubles on a slow server.
 const FIRST_MARGIN: Duration = Duration::from_secs(1);
@@ -113,13 +115,15 @@ impl Cleanup {
 
     /// Returns `None` if the reply is late.
     async fn send_probe(&mut self, is_short: bool, margin: Duration) -> Option<Result<()>> {
-        let (limit, _permit) = match is_short {
-            true => (SHORT_PROBE, None),
-            false => (LONG_PROBE, Some(LONG_PROBES.acquire().await)),
+        let permit = if is_short { None } else { LONG_PROBES.try_acquire().ok() };
+        let limit = match permit {
+            Some(_) => LONG_PROBE,
+            None if is_short => SHORT_PROBE,
+            None => POLL,
         };
 
-        // Without a kill, each abandoned probe might stay on the server.
-        if self.killer.is_refused {
+        // Without a kill or a time limit, each abandoned probe would stay on the server.
+        if self.killer.is_refused && !self.probe.has_time_limit {
             return Some(self.probe.send(limit).await);
         }
 

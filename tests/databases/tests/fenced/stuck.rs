@@ -7,7 +7,7 @@ use mongodb::{
     Client, ClientSession,
     bson::{Document, doc},
 };
-use test_support::{Proxy, eventually};
+use test_support::{Direction, Proxy, eventually};
 use tokio::{runtime, sync::oneshot, time::timeout};
 
 use crate::{
@@ -73,7 +73,11 @@ impl Blocked {
 
     /// Cancels a write once the server runs it.
     async fn cancel(&self, method: Method) {
-        let is_stuck = async || self.running(doc! { "writeConflicts": { "$gt": 0 } }).await > 0;
+        self.cancel_beside(method, 0).await;
+    }
+
+    async fn cancel_beside(&self, method: Method, stuck: usize) {
+        let is_stuck = async || self.running(doc! { "writeConflicts": { "$gt": 0 } }).await > stuck;
 
         tokio::select! {
             written = self.write(method) => panic!("{written:?}"),
@@ -194,9 +198,12 @@ async fn idle_runtime_blocks_no_other(uri: String) {
     assert!(inserted.expect("the wait ends").expect("the server replies"));
 }
 
+async fn refuse_kills(deployment: &Deployment) {
+    fail(deployment, doc! { "failCommands": ["killSessions"], "errorCode": 8000 }).await;
+}
+
 async fn refused_kills_leave_one_write(deployment: &Deployment) {
-    let refusal = doc! { "failCommands": ["killSessions"], "appName": "free", "errorCode": 8000 };
-    fail(deployment, refusal).await;
+    refuse_kills(deployment).await;
 
     let blocked = Blocked::new(&deployment.uri, "free", Method::Update).await;
     blocked.cancel(Method::Update).await;
@@ -207,6 +214,41 @@ async fn refused_kills_leave_one_write(deployment: &Deployment) {
     let sent = blocked.after_probes(4).await;
     assert!(blocked.running(doc! {}).await <= 2);
     assert!(sent.iter().filter(|command| !is_probe(command)).count() <= 1, "{sent:?}");
+
+    blocked.recover().await;
+}
+
+/// Long probes would each wait for the others, or else fill the pool.
+async fn many_stuck_keys_get_brief_probes(deployment: &Deployment) {
+    const KEYS: usize = 30;
+    refuse_kills(deployment).await;
+
+    let mut blocked = Blocked::new(&deployment.uri, "many", Method::Update).await;
+    for key in 0..KEYS {
+        blocked.lock = lock("many", &key.to_string()).await;
+        blocked.cancel_beside(Method::Update, key).await;
+    }
+
+    blocked.commands.take();
+    let sent = blocked.after_probes(4 * KEYS).await;
+    let is_long = |probe: &&Document| probe.get_i32("maxTimeMS").is_ok_and(|limit| limit > 100);
+    let long = sent.iter().filter(is_long).count();
+    assert!(long < 2 * KEYS, "{long} probes were long");
+
+    blocked.recover().await;
+}
+
+async fn lost_probe_delays_no_write_where_kills_are_refused(deployment: &Deployment) {
+    refuse_kills(deployment).await;
+    let proxy = Proxy::start(deployment.members[0].port());
+    let uri = format!("mongodb://127.0.0.1:{}/?directConnection=true&appName=lost", proxy.port());
+
+    let blocked = Blocked::through(&deployment.uri, &uri, "lost", Method::Update).await;
+    blocked.cancel(Method::Update).await;
+    blocked.after_probes(3).await;
+
+    proxy.hold_one_from(Direction::Requests, "findAndModify");
+    eventually("a probe is lost", || proxy.has_held()).await;
 
     blocked.recover().await;
 }
@@ -265,6 +307,8 @@ async fn cleanup_copes_with_failing_commands() {
     let Some(deployment) = Deployment::one_member() else { return };
 
     refused_kills_leave_one_write(&deployment).await;
+    many_stuck_keys_get_brief_probes(&deployment).await;
+    lost_probe_delays_no_write_where_kills_are_refused(&deployment).await;
     refused_probe_is_replaced(&deployment).await;
     unanswered_kill_delays_no_write(&deployment).await;
 }
