@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use crate::util::{clock::Instant, mutex::Mutex};
 
 /// Fewer drops within the window may just be impatient clients.
-const MANY: usize = 20;
+const MIN_DROPS: usize = 20;
 const WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -17,7 +17,7 @@ impl LateDrops {
         let now = Instant::now();
         let mut latest = self.0.lock();
         latest.push_back(now);
-        if latest.len() < MANY {
+        if latest.len() < MIN_DROPS {
             return false;
         }
 

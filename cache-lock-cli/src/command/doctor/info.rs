@@ -12,11 +12,11 @@ use crate::{
 /// The first version whose `SET` accepts `NX` and `GET` together, which the scripts need.
 const OLDEST: (u32, u32) = (6, 2);
 /// The fraction of a limit at which usage is reported as near that limit.
-const NEARLY: f64 = 0.9;
+const NEARLY_FULL: f64 = 0.9;
 /// The seconds that a replica may be silent. This is the default of `min-replicas-max-lag`.
-const LAG: u64 = 10;
+const MAX_LAG_SECONDS: u64 = 10;
 /// The bytes that a replica may lag behind. A grant takes about 300.
-const BEHIND: u64 = 1 << 20;
+const MAX_LAG_BYTES: u64 = 1 << 20;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     match query::<InfoDict>(server, command(&["INFO"])).await {
@@ -100,7 +100,7 @@ fn memory(info: &InfoDict, report: &mut Report) {
     }
     report.figure("maxmemory_mib", mebibytes(most));
 
-    if used >= NEARLY * most {
+    if used >= NEARLY_FULL * most {
         let percent = (100.0 * used / most).round();
         report.find(Problem::MemoryFull, format!("{percent} % of `maxmemory` is in use"));
     }
@@ -180,7 +180,7 @@ fn replica_lag(replica: &str, written: u64, report: &mut Report) {
     let lag = count("lag");
     let behind = written.saturating_sub(count("offset"));
 
-    if field("state") != Some("online") || lag >= LAG || behind >= BEHIND {
+    if field("state") != Some("online") || lag >= MAX_LAG_SECONDS || behind >= MAX_LAG_BYTES {
         let address = shown::address(field("ip").unwrap_or("?"), field("port").unwrap_or("?"));
         let fact = format!(
             "the replica {address} is {behind} bytes behind, and last responded {lag} s ago"
@@ -195,7 +195,7 @@ fn connections(info: &InfoDict, report: &mut Report) {
     {
         report.figure("connections", clients);
         report.figure("maxclients", most);
-        if clients as f64 >= NEARLY * most as f64 {
+        if clients as f64 >= NEARLY_FULL * most as f64 {
             let fact = format!("{clients} of {most} connections are in use");
             report.find(Problem::Connections, fact);
         }

@@ -40,7 +40,7 @@ const LONGEST: Duration = Duration::from_millis(500);
 const LONGEST_IF_UNREACHABLE: Duration = Duration::from_millis(50);
 
 /// After this time without a failure, the pauses start short again.
-const MEMORY: Duration = Duration::from_secs(2);
+const RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// Exponential backoff with full jitter (M. Brooker, *Exponential Backoff And Jitter*, 2015).
 pub(super) struct ReconnectBackoff {
@@ -86,7 +86,7 @@ impl ReconnectBackoff {
     }
 
     fn note(&mut self, now: Instant, longest: Duration) {
-        if self.failed_at + MEMORY <= now {
+        if self.failed_at + RESET_AFTER <= now {
             self.bounds = Doubling::new(SHORTEST, LONGEST);
         }
 
@@ -137,6 +137,6 @@ mod tests {
 
     #[test]
     fn old_failures_are_forgotten() {
-        assert!(longest_pause(99, BackendErrorKind::Timeout, MEMORY) <= SHORTEST);
+        assert!(longest_pause(99, BackendErrorKind::Timeout, RESET_AFTER) <= SHORTEST);
     }
 }

@@ -29,7 +29,7 @@ const DELAY_FACTOR: u32 = 3;
 const CONNECTING: Duration = Duration::from_millis(200);
 
 /// The longest reason that is read, in bytes.
-const LONGEST: u64 = 1024;
+const MAX_REASON_BYTES: u64 = 1024;
 
 /// Explains why a connection could not be opened.
 pub(super) fn refusal(error: RedisError) -> BackendError {
@@ -53,7 +53,7 @@ pub(super) async fn read_reason(
     let socket = timeout(CONNECTING, connecting).await.ok()?.ok()?;
     let network_delay = start.elapsed() * DELAY_FACTOR;
 
-    let mut reader = BufReader::new(socket.take(LONGEST));
+    let mut reader = BufReader::new(socket.take(MAX_REASON_BYTES));
     let mut line = Vec::new();
     // What has arrived before a reset still counts.
     let _ = timeout(GREETING + network_delay, reader.read_until(b'\n', &mut line)).await.ok()?;

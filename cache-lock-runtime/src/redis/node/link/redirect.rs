@@ -48,7 +48,7 @@ pub(crate) trait Router: Send + Sync {
     ) -> Response<'a, ()>;
 
     /// A link's connection attempt, or its first request after a pause, is taking long.
-    fn is_slow(self: Arc<Self>);
+    fn note_slow(self: Arc<Self>);
 
     /// A link's connection has closed.
     fn closed(self: Arc<Self>);
@@ -140,7 +140,7 @@ impl Link {
                 retries_here.then(|| Arc::clone(self))
             }
         };
-        let Some(target) = target.filter(|_| before.hops < Detour::LONGEST) else {
+        let Some(target) = target.filter(|_| before.hops < Detour::MAX_REDIRECTS) else {
             return Some(finished);
         };
 
@@ -168,7 +168,8 @@ impl Link {
     fn reroute(self: &Arc<Self>, router: Arc<dyn Router>, finished: Finished) -> Option<Finished> {
         let here = &self.server.endpoint.address;
         let before = finished.detour;
-        let Some(key) = finished.request.routing_key().filter(|_| before.hops < Detour::LONGEST)
+        let Some(key) =
+            finished.request.routing_key().filter(|_| before.hops < Detour::MAX_REDIRECTS)
         else {
             router.suspect(here);
             return Some(finished);

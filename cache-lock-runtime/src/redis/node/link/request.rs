@@ -72,7 +72,7 @@ pub(super) struct Detour {
 
 impl Detour {
     /// The most redirects that a request follows.
-    pub(super) const LONGEST: u8 = 5;
+    pub(super) const MAX_REDIRECTS: u8 = 5;
 }
 
 pub(super) struct PendingCall {

@@ -140,7 +140,7 @@ impl Router for Nodes {
         })
     }
 
-    fn is_slow(self: Arc<Self>) {
+    fn note_slow(self: Arc<Self>) {
         if self.is_cluster() {
             self.reload();
         }
