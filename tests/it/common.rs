@@ -7,6 +7,7 @@ pub(crate) mod log;
 pub(crate) mod min_replicas;
 pub(crate) mod monitor;
 pub(crate) mod poll;
+pub(crate) mod proxied;
 pub(crate) mod simulated;
 pub(crate) mod store;
 pub(crate) mod timing;

@@ -4,7 +4,7 @@ mod enter;
 mod extremes;
 #[cfg(feature = "serde")]
 mod floods;
-mod forced;
+mod force_release;
 mod input;
 mod label;
 mod limits;

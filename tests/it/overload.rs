@@ -2,4 +2,4 @@
 
 #[cfg(feature = "serde")]
 mod lasting;
-mod limit;
+mod max_waiters;

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::common::{
     log::Log,
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     timing::{ATTEMPT, assert_within, pttl_of, validity},
 };
@@ -32,10 +33,8 @@ simulated! {
 const ONCE: LockOptions = LockOptions::new().hold_at_least(ms(600_000));
 const LEASE: Duration = ms(10_000);
 
-async fn behind_a_proxy() -> (RedisServer, Proxy, LockManager) {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+async fn warm_behind_proxy() -> (RedisServer, Proxy, LockManager) {
+    let (server, proxy, locks) = behind_proxy().await;
 
     // The server learns the scripts.
     locks.run("other", &ONCE, async |_| ()).await.expect("it is free");
@@ -49,7 +48,7 @@ fn warnings(log: &Log) -> usize {
 async fn call_waits_while_its_lease_lasts_for_at_most_30_s() {
     for (expire, limit) in [(LEASE, validity(LEASE) - ROUND_TRIP), (ms(100_000), ms(30_000))] {
         let log = Log::record();
-        let (_server, proxy, locks) = behind_a_proxy().await;
+        let (_server, proxy, locks) = warm_behind_proxy().await;
         let job = async |_: &_| {
             proxy.refuse();
             Instant::now()
@@ -64,7 +63,7 @@ async fn call_waits_while_its_lease_lasts_for_at_most_30_s() {
 
 async fn retry_follows_the_end_of_a_long_outage_at_once() {
     let log = Log::record();
-    let (server, proxy, locks) = behind_a_proxy().await;
+    let (server, proxy, locks) = warm_behind_proxy().await;
     let guard = locks.acquire("job", &ONCE).await.expect("it is free");
 
     proxy.refuse();
@@ -81,7 +80,7 @@ async fn retry_follows_the_end_of_a_long_outage_at_once() {
 
 async fn lost_reply_causes_no_warning() {
     let log = Log::record();
-    let (server, proxy, locks) = behind_a_proxy().await;
+    let (server, proxy, locks) = warm_behind_proxy().await;
     let guard = locks.acquire("job", &ONCE).await.expect("it is free");
 
     proxy.set(Direction::Replies, Fault::Swallow);
@@ -98,7 +97,7 @@ async fn lost_reply_causes_no_warning() {
 
 async fn lost_record_causes_a_warning() {
     let log = Log::record();
-    let (server, _proxy, locks) = behind_a_proxy().await;
+    let (server, _proxy, locks) = warm_behind_proxy().await;
 
     locks.run("job", &ONCE, async |_| server.cli(&["DEL", "job"])).await.expect("it is free");
 
@@ -108,7 +107,7 @@ async fn lost_record_causes_a_warning() {
 /// Such a server still extends the holder's record.
 async fn full_server_neither_delays_nor_warns() {
     let log = Log::record();
-    let (server, _proxy, locks) = behind_a_proxy().await;
+    let (server, _proxy, locks) = warm_behind_proxy().await;
     let job = async |_: &_| {
         server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
         Instant::now()
@@ -126,7 +125,7 @@ async fn drain_waits_within_its_grace() {
 
     for (grace, is_kept) in [(ms(25_000), true), (ms(1000), false)] {
         let log = Log::record();
-        let (server, proxy, locks) = behind_a_proxy().await;
+        let (server, proxy, locks) = warm_behind_proxy().await;
         let guard = locks.acquire("job", &ONCE).await.expect("it is free");
 
         proxy.refuse();
@@ -186,7 +185,7 @@ async fn call_waits_for_a_failed_memory_store() {
 
 async fn ticket_does_not_wait() {
     let log = Log::record();
-    let (_server, proxy, locks) = behind_a_proxy().await;
+    let (_server, proxy, locks) = warm_behind_proxy().await;
     let guard = locks.acquire("job", &ONCE).await.expect("it is free");
 
     proxy.set_both(Fault::Hold);
@@ -218,7 +217,7 @@ async fn later_calls_report_the_outage_and_not_contention() {
 
     for is_ticket in [false, true] {
         for fail in [Proxy::refuse, Proxy::swallow] {
-            let (_server, proxy, locks) = behind_a_proxy().await;
+            let (_server, proxy, locks) = warm_behind_proxy().await;
             let options = if is_ticket { options } else { options.hold_at_least(ms(500)) };
             let guard = locks.acquire("job", &options).await.expect("it is free");
 
@@ -243,7 +242,7 @@ async fn later_calls_report_the_outage_and_not_contention() {
 }
 
 async fn lock_that_is_kept_after_an_outage_is_reported_as_taken() {
-    let (_server, proxy, locks) = behind_a_proxy().await;
+    let (_server, proxy, locks) = warm_behind_proxy().await;
     let guard = locks.acquire("job", &ONCE).await.expect("it is free");
 
     proxy.refuse();

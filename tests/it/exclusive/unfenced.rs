@@ -7,10 +7,11 @@ use std::{
 };
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions, cache_lock};
-use test_support::{Direction, Fault, Proxy, RedisServer};
+use test_support::{Direction, Fault, RedisServer};
 use tokio::time::Instant;
 
 use crate::common::{
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, guarded, on_each_store},
     timing::ATTEMPT,
@@ -174,9 +175,7 @@ async fn attribute_takes_fencing_token_where_its_body_can_read_it() {
 }
 
 async fn plain_command_without_reply_is_taken_back() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     cycle(&locks).await;
     let executed = server.calls("set");
 

@@ -12,9 +12,7 @@ use std::{
 
 use cache_lock::{BackendErrorKind, LockError, LockGuard, LockKey, LockManager, LockOptions};
 use futures_util::future::try_join_all;
-use test_support::{
-    Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP, wait_until,
-};
+use test_support::{Direction, Fault, RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -24,6 +22,7 @@ use super::ATTEMPT;
 use crate::common::{
     monitor::Monitor,
     poll::poll_once,
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, guarded, release},
     waiters::{wait_until_clean, wait_until_idle},
@@ -127,9 +126,7 @@ async fn large_sets_at_once_are_all_acquired() {
 }
 
 async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     let once = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
     let set = locks.acquire_all([1, 2].map(key), &PATIENT).await.expect("they are free");
     set.release().await.expect("the server replies");
@@ -151,6 +148,7 @@ async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a debug build on a busy machine is too slow; scripts/test.sh --soak runs it alone"]
 async fn leases_beside_burst_are_renewed() {
     renewed_beside_burst(1_000, Duration::from_secs(4), 5_000).await;
 }
@@ -181,9 +179,7 @@ async fn renewed_beside_burst(leases: usize, expire: Duration, callers: usize) {
 
 async fn timeout_before_request_is_sent_is_reported_as_such() {
     const CALLERS: usize = 2_000;
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
 
     proxy.set(Direction::Replies, Fault::Hold);
@@ -255,9 +251,7 @@ async fn callers_that_give_up_in_backlog_leave_nothing() {
 }
 
 async fn lock_whose_pass_was_not_sent_is_released() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     let hour = PATIENT.expire(Duration::from_secs(3600));
     let guard = locks.acquire("room", &hour).await.expect("it is free");
 
@@ -290,9 +284,7 @@ async fn lock_whose_pass_was_not_sent_is_released() {
 /// A server that keeps replying has not failed, however long its backlog takes.
 async fn releases_wait_their_turn_in_backlog() {
     const HELD: usize = 5_000;
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
 
     // Small batches do not raise the limit on requests in flight, so most releases have to queue.
     let mut guards = Vec::new();
@@ -317,9 +309,7 @@ async fn releases_wait_their_turn_in_backlog() {
 
 /// Acquires a lock over a link whose reply arrives just before the attempt ends.
 async fn assert_one_request(options: LockOptions, attempt: Duration) {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     // Load the scripts.
     locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
 
@@ -348,9 +338,7 @@ async fn slow_server_gets_one_request_for_short_lease() {
 
 /// The releases that a slow server gets when `end` ends a section, while another manager waits.
 async fn releases_over_slow_link(end: impl AsyncFnOnce(&LockManager, &dyn Fn())) -> usize {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
 
     // Load the scripts.
     locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
@@ -403,9 +391,7 @@ async fn background_release_on_blocked_runtime_is_sent() {
 }
 
 async fn waiters_of_slow_server_send_no_more_requests_than_others() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
 
     proxy.set_both(Fault::Delay(ms(150)));
     let monitor = Monitor::of(&server);
@@ -424,9 +410,7 @@ async fn waiters_of_slow_server_send_no_more_requests_than_others() {
 }
 
 async fn future_is_dropped_at_any_point_of_backlog() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
 
     proxy.set(Direction::Requests, Fault::Delay(ms(20)));

@@ -13,6 +13,7 @@ use super::ATTEMPT;
 use crate::common::{
     monitor::Monitor,
     poll::poll_once,
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, release},
     waiters::wait_until_listed,
@@ -105,9 +106,7 @@ async fn pass_and_claim_overtake_first_acquisitions() {
 }
 
 async fn malformed_record_breaks_no_connection() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     assert!(locks.receives_pushes().await.expect("it runs"));
 
     let connections = proxy.accepted();

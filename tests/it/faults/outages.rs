@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{ATTEMPT, CONNECTING};
 use crate::common::{
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, guarded},
 };
@@ -344,9 +345,7 @@ async fn calls_succeed_while_scripts_are_flushed() {
 
 /// On the wall clock, a busy machine could take longer to connect than a connection lives.
 async fn calls_succeed_while_connections_are_killed() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     let hammer = Hammer::start(&locks, 20, 10, PATIENT);
 
     // The cuts fall on each step of connecting, acquiring and releasing.

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use crate::common::{
     min_replicas::ignores_min_replicas,
+    proxied::connect_through,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT},
     timing::warm_up,
@@ -59,9 +60,9 @@ async fn waiter_that_times_out_causes_only_a_few_retries() {
     assert!(waiter.try_lock("room").await.expect("it has recovered").is_some());
 }
 
-async fn behind_a_proxy(server: &RedisServer) -> (Proxy, LockManager) {
+async fn warm_behind_proxy(server: &RedisServer) -> (Proxy, LockManager) {
     let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let locks = connect_through(server, &proxy).await;
     warm_up(&locks).await;
 
     (proxy, locks)
@@ -73,7 +74,7 @@ async fn unanswered_acquisition_is_taken_back_within_a_second_of_the_recovery() 
         return;
     }
 
-    let (proxy, locks) = behind_a_proxy(&server).await;
+    let (proxy, locks) = warm_behind_proxy(&server).await;
 
     proxy.set(Direction::Replies, Fault::Swallow);
     let fault = async {
@@ -93,7 +94,7 @@ async fn unanswered_acquisition_is_taken_back_within_a_second_of_the_recovery() 
 
 async fn new_connection_ends_the_pause_of_a_release_at_any_moment() {
     let server = RedisServer::start();
-    let (proxy, locks) = behind_a_proxy(&server).await;
+    let (proxy, locks) = warm_behind_proxy(&server).await;
 
     for outage in (1000..3500).step_by(50) {
         let guard = locks.acquire("room", &PATIENT).await.expect("it is free");

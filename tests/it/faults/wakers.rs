@@ -12,6 +12,7 @@ use test_support::{Direction, Fault, LONG_LEASE, Proxy, RedisServer};
 
 use crate::common::store::PATIENT;
 use crate::common::{
+    proxied::behind_proxy,
     store::guarded,
     waiters::{wait_until_clean, wait_until_idle},
 };
@@ -26,9 +27,7 @@ impl Wake for Panics {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wakers_that_panic_end_no_connection() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let (server, proxy, locks) = behind_proxy().await;
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
     let connections = proxy.accepted();
     proxy.set(Direction::Replies, Fault::Hold);

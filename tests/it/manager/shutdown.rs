@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::common::{
     poll::poll_once,
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, loss, on_each_store, records, release},
     timing::{ATTEMPT, first_script_call},
@@ -297,14 +298,6 @@ async fn nothing_is_acquired_any_more(store: TestStore) {
     assert!(matches!(tried, Err(LockError::ShutDown)), "{tried:?}");
     locks.shutdown().await;
     assert_eq!(store.records(), 0);
-}
-
-/// A server behind a proxy, and a manager that connects through it.
-async fn behind_proxy() -> (RedisServer, Proxy, LockManager) {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await;
-    (server, proxy, locks.expect("the server is there"))
 }
 
 async fn pending_releases_are_waited_for() {

@@ -18,6 +18,7 @@ use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
+    proxied::behind_proxy,
     simulated::ms,
     store::{PATIENT, url_of},
 };
@@ -78,9 +79,7 @@ fn pause_fails_no_release_and_keeps_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_trickles_bytes_still_times_out() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("connected");
+    let (_server, proxy, locks) = behind_proxy().await;
     let guard = locks.acquire("room", &PATIENT).await.expect("free");
 
     // Each reply becomes one more byte of a line that never ends.

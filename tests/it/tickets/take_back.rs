@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::ATTEMPT;
 use crate::common::{
     poll::poll_once,
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, release},
     waiters::wait_until_idle,
@@ -22,10 +23,8 @@ simulated! {
         failed_ticket_respects_hold_at_least;
 }
 
-async fn behind_a_proxy() -> (RedisServer, Proxy, LockManager) {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+async fn warm_behind_proxy() -> (RedisServer, Proxy, LockManager) {
+    let (server, proxy, locks) = behind_proxy().await;
     // The server learns the script, so that it executes the next `keep` at once.
     let guard = locks.acquire("other", &PATIENT).await.expect("it is free");
     guard.into_ticket().await.expect("it is held");
@@ -34,7 +33,7 @@ async fn behind_a_proxy() -> (RedisServer, Proxy, LockManager) {
 
 async fn failed_ticket_is_taken_back() {
     for held in [Direction::Replies, Direction::Requests] {
-        let (server, proxy, locks) = behind_a_proxy().await;
+        let (server, proxy, locks) = warm_behind_proxy().await;
         let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
 
         proxy.set(held, Fault::Hold);
@@ -51,7 +50,7 @@ async fn failed_ticket_is_taken_back() {
 }
 
 async fn cancelled_ticket_is_taken_back() {
-    let (server, proxy, locks) = behind_a_proxy().await;
+    let (server, proxy, locks) = warm_behind_proxy().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
 
     proxy.set(Direction::Replies, Fault::Hold);
@@ -65,7 +64,7 @@ async fn cancelled_ticket_is_taken_back() {
 }
 
 async fn own_waiter_follows_a_cancelled_ticket_at_once() {
-    let (_server, _proxy, locks) = behind_a_proxy().await;
+    let (_server, _proxy, locks) = warm_behind_proxy().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
     let mut waiter = Box::pin(locks.acquire("job", &PATIENT));
     assert!(poll_once(waiter.as_mut()).await.is_none());
@@ -103,7 +102,7 @@ async fn ticket_that_fails_in_memory_is_taken_back() {
 }
 
 async fn failed_ticket_respects_hold_at_least() {
-    let (server, proxy, locks) = behind_a_proxy().await;
+    let (server, proxy, locks) = warm_behind_proxy().await;
     let options = PATIENT.hold_at_least(Duration::from_secs(300));
     let guard = locks.acquire("job", &options).await.expect("it is free");
 

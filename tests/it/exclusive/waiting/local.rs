@@ -193,8 +193,8 @@ async fn blocks_that_are_reserved_faster_than_time_goes_by() {
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     let line: Vec<_> = (0..3000)
         .map(|number| {
-            let expire = if number % 2 == 0 { 60 * SECOND } else { 10 * SECOND };
-            let mut waiting = acquiring(&locks, LONG.expire(expire));
+            let expire = if number % 2 == 0 { 3600 * SECOND } else { 600 * SECOND };
+            let mut waiting = acquiring(&locks, LONG.expire(expire).timeout(Duration::MAX));
             assert_pending(&mut waiting);
             let sections = Arc::clone(&sections);
             tokio::spawn(async move {

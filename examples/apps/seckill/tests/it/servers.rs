@@ -29,7 +29,7 @@ fn locks_left(redis: &RedisServer) -> Vec<String> {
 #[test]
 fn all_modes_in_one_process() {
     let redis = RedisServer::start();
-    let output = on(&redis, &["--json"]);
+    let output = on(&redis, &[&SMALL_SALE[..], &["--json"]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
 
     let report = json(&output);
@@ -38,7 +38,7 @@ fn all_modes_in_one_process() {
     for row in &rows[1..] {
         let numbers =
             ["sold", "left", "oversold", "turned_away", "errors"].map(|name| number(row, name));
-        assert_eq!(numbers, [600, 0, 0, 400, 0], "{row}");
+        assert_eq!(numbers, [60, 0, 0, 140, 0], "{row}");
     }
 
     for row in rows {
