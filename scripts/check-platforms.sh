@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks that the library and the command compile with the oldest supported Rust, and for macOS and
-# Windows, and that the web services and the short examples compile for Windows. The toolchains come
+# Checks that the workspace compiles with the oldest supported Rust, the library and the command for
+# macOS and Windows, and the web services and the short examples for Windows. The toolchains come
 # from conda-forge, and go into target/toolchains.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -21,7 +21,7 @@ check() { # NAME ARGUMENT...
 }
 
 fetch "$oldest" "rust=$oldest"
-check "$oldest" "${product[@]}" --all-features
+check "$oldest" --workspace --all-features
 # The attribute's errors differ between toolchains, so they are tested on the oldest one too.
 PATH=$toolchains/$oldest/bin:$PATH CARGO_TARGET_DIR=$toolchains/$oldest/target cargo test --quiet --locked --package ui-tests
 

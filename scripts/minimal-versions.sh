@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # Checks the published crates with the oldest dependencies that their manifests allow:
 #   scripts/minimal-versions.sh [+TOOLCHAIN]
-# It needs a nightly toolchain for `-Z direct-minimal-versions`. The packages are copied into a
-# separate workspace without dev-dependencies, so that the examples and tests cannot raise a
-# version.
+# The packages are copied into a separate workspace without dev-dependencies, so that the examples
+# and tests cannot raise a version. RUSTC_BOOTSTRAP lets a stable Cargo choose the oldest versions.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -37,7 +36,7 @@ MANIFEST
 cd "$home"
 # The feature `bson-2` allows an older bson than the oldest MongoDB driver does.
 sed --in-place '/^\[dependencies.bson-2\]$/{n;s/"2"/"2.11"/;}' "cache-lock-runtime-$version/Cargo.toml"
-cargo +nightly update --quiet -Z direct-minimal-versions
+RUSTC_BOOTSTRAP=1 cargo update --quiet -Z direct-minimal-versions
 # The MongoDB driver allows later versions of its macros, but does not compile with them.
 driver=$(sed -n '/^name = "mongodb"$/{n;s/^version = "\(.*\)"/\1/p;}' Cargo.lock)
 cargo update --quiet mongodb-internal-macros --precise "$driver"

@@ -27,7 +27,7 @@ jobs:
   checks:
     name: Every check and test
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
@@ -106,18 +106,17 @@ jobs:
         run: SERVERS=given ./scripts/test-servers.sh "$PWD/target/server/$PROGRAM"
 
   minimum-rust:
-    name: The oldest Rust
+    name: The oldest Rust, macOS and Windows
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install --profile minimal "$version"
-          cargo "+$version" check --workspace --all-features
-          cargo "+$version" test --package ui-tests
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: ./scripts/check-platforms.sh
 
   minimal-versions:
     name: The oldest dependencies
@@ -127,7 +126,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install --profile minimal nightly "$RUSTUP_TOOLCHAIN"
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: ./scripts/minimal-versions.sh
 
   features:
@@ -142,10 +141,8 @@ jobs:
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-hack
-      - run: cargo hack clippy -p cache-lock -p cache-lock-runtime --feature-powerset --depth 3 --no-dev-deps -- -D warnings
-      # The job `checks` enables every feature, so it cannot run this test.
       - run: sudo apt-get update && sudo apt-get install --yes redis-server
-      - run: cargo test -p cache-lock --test without_tls
+      - run: ./scripts/check-features.sh
 
   semver:
     name: Changes of the API

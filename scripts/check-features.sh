@@ -1,0 +1,10 @@
+#!/usr/bin/env bash
+# Checks the library with each set of up to three features, and tests its error without TLS.
+# It needs Redis, and: cargo install --locked cargo-hack
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+cargo hack clippy --package cache-lock --package cache-lock-runtime --feature-powerset --depth 3 --no-dev-deps -- -D warnings
+
+# `test.sh --all` enables every feature, so it cannot run this test.
+cargo test --package cache-lock --test without_tls
