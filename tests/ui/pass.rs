@@ -40,6 +40,7 @@ cases! {
     aliased_result: "pass/signature/aliased_result.rs",
     generics: "pass/signature/generics.rs",
     impl_trait: "pass/signature/impl_trait.rs",
+    impl_trait_with_or_else: "pass/signature/impl_trait_with_or_else.rs",
     in_macros: "pass/signature/in_macros.rs",
     kept_attributes: "pass/signature/kept_attributes.rs",
     lifetimes: "pass/signature/lifetimes.rs",
