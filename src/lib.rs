@@ -86,6 +86,7 @@
 //! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
 //! | `serde` | `fleet`, single-flight values that processes share, [`LockOptions`] from a file, and serializing [`FencingToken`] and [`LockTicket`] |
 //! | `test-util` | `testing::use_tokio_clock`, with which in-memory locks follow tokio's paused clock |
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc(inline)]
 pub use cache_lock_macros::cache_lock_facade as cache_lock;

@@ -1,4 +1,4 @@
-//! The recipe of docs/fencing.md#transactions, and what that page says about it.
+//! A sale in a fenced transaction, and what docs/fencing.md#transactions says about it.
 
 use std::{mem, time::Duration};
 

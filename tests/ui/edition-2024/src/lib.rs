@@ -22,4 +22,5 @@ mod attribute {}
 #[doc = include_str!("../../../../docs/migrating.md")]
 #[doc = include_str!("../../../../docs/recipes.md")]
 #[doc = include_str!("../../../../docs/redis/sentinel.md")]
+#[doc = include_str!("../../../../src/README.md")]
 mod docs {}
