@@ -53,8 +53,7 @@ fn assert_refused<T: Debug>(result: Result<T, LockError>, limit: u16) {
         matches!(error, LockError::Contended { cause, .. } if cause == Contention::MaxWaiters(limit)),
         "{error}"
     );
-    let message =
-        format!("limit of {limit} on waiting calls, which is `max_waiters`, or `permits`");
+    let message = format!("the limit is {limit} (`max_waiters`, or `permits`");
     assert!(error.to_string().contains(&message), "{error}");
     assert!(error.is_retryable() && !error.may_have_taken_effect());
 }

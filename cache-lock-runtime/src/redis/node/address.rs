@@ -177,8 +177,13 @@ impl Address {
     }
 }
 
-/// With one slash too many, `unix://:password@/path` has its password in the path.
-fn without_credentials(address: String) -> String {
+/// With one slash too many, `unix://:password@/path` has its password in the path. So has a path
+/// that is followed by the options of redis-cli.
+fn without_credentials(mut address: String) -> String {
+    if let Some(options) = address.find(" -") {
+        address.replace_range(options.., " ..");
+    }
+
     match address.split_once(':') {
         Some((start, rest)) if rest.contains('@') => format!("{start}:.."),
         _ => address,

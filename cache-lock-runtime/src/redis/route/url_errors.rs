@@ -23,6 +23,8 @@ const SCHEMES: [&str; 13] = [
 /// A byte-order mark, a zero-width space and a word joiner.
 const INVISIBLE: [char; 3] = ['\u{feff}', '\u{200b}', '\u{2060}'];
 
+const SEVERAL_SERVERS: &str = "it lists several servers; in the URL of Sentinel, a cluster or a quorum, name each further one with `node`";
+
 /// The error for an invalid URL. It shows only a known scheme.
 pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
     let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
@@ -65,9 +67,11 @@ fn text_before_scheme(scheme: &str) -> Option<&'static str> {
         return Some("it begins with an invisible character, such as a byte-order mark");
     }
 
-    scheme
-        .contains(['=', ' ', '\n'])
-        .then_some("it has other text before its scheme, such as a variable's name or a command")
+    // A straight quote has an explanation of its own.
+    let is_of_scheme = |c: char| c.is_ascii_alphanumeric() || "+-._\"'".contains(c);
+    let why = "it has other text before its scheme, such as a variable's name, a command or a curly quote";
+
+    (!scheme.chars().all(is_of_scheme)).then_some(why)
 }
 
 /// Finds out what redis-rs reports only as "did not parse".
@@ -82,11 +86,14 @@ pub(super) fn syntax_error(url: &str) -> &'static str {
     if !SCHEMES.contains(&scheme) {
         return "its scheme is not supported";
     }
+    if scheme.ends_with("unix") {
+        return "a socket's URL has only a path and a query, as in `unix:///path?pass=PASSWORD`";
+    }
 
     let login_and_address = rest.split(['/', '?']).next().unwrap_or_default();
     let address = login_and_address.rsplit('@').next().unwrap_or_default();
-    if address.contains([',', ';']) {
-        return "it lists several servers; in the URL of Sentinel, a cluster or a quorum, name each further one with `node`";
+    if address.contains(',') {
+        return SEVERAL_SERVERS;
     }
 
     address_error(address)
@@ -125,9 +132,11 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
         host
     };
     if host.contains(',') && address.contains('=') {
-        return Some(
-            "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`",
-        );
+        return Some(if host.contains('=') {
+            "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`"
+        } else {
+            SEVERAL_SERVERS
+        });
     }
 
     let quotes = ['"', '\''];
@@ -159,7 +168,11 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
     }
 
     let (_, path) = address.split_once('/')?;
-    path.contains('@').then_some("a `/` in a user or password is written `%2F`")
+    path.contains('@').then_some(if address.contains("://") {
+        "it has a second scheme; pass one URL, and write a `/` in a password as `%2F`"
+    } else {
+        "a `/` in a user or password is written `%2F`"
+    })
 }
 
 #[cfg(test)]
@@ -193,6 +206,13 @@ mod tests {
             ("redis://hunter2:${PORT}", "unexpanded variable"),
             ("redis://hunter2:6379,other:6379", "several servers"),
             ("redis://hunter2:6379,redis://other:6379", "several servers"),
+            ("redis-sentinel://:hunter2@a:1,b:2?sentinelServiceName=main", "several servers"),
+            ("redis://:hunter2@a:1,redis://:hunter2@b:2", "second scheme"),
+            ("example.org:6380,password=hunter2,ssl=True", "StackExchange"),
+            ("redis://:hunter2@example.org:6379;", "its port"),
+            ("\u{201c}redis://hunter2\u{201d}", "before its scheme"),
+            ("REDIS_URL:redis://hunter2", "before its scheme"),
+            ("unix://:hunter2@/run/redis.sock", "`unix:///path?pass="),
             ("redis://:hunter2@::1", "brackets"),
             ("redis://:hunter2@[::1", "its host"),
             ("redis://:hunter2@", "no host"),

@@ -114,11 +114,11 @@ async fn other_definitions_of_the_fence_fail() {
 
 /// Runs a sale up to its last write, and returns whether the holder is current.
 async fn take_unit(client: &Client, token: i64) -> bool {
-    let Some(stock) = read(client, MANUAL.sale.read, token).await.expect(VALID) else {
+    if read(client, MANUAL.sale.read, token).await.expect(VALID).is_none() {
         return false;
-    };
+    }
 
-    client.execute(MANUAL.sale.write, &[&(stock - 1), &ITEM]).await.expect(VALID);
+    client.execute(MANUAL.sale.write, &[&ITEM]).await.expect(VALID);
     true
 }
 
