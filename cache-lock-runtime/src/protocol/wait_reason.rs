@@ -37,7 +37,7 @@ pub(super) struct TimedOut {
     pub(super) request: Request,
     /// The request was sent so that this waiter would not get an old reason.
     pub(super) is_last_try: bool,
-    /// A response has found the lock retained, and the second request has yet to be answered.
+    /// A response has found the lock retained, and the second request has no response yet.
     pub(super) has_demanded: bool,
 }
 

@@ -26,7 +26,7 @@ pub(super) enum Call {
     RetainedSet,
     /// A single try with `hold_at_least`.
     Try,
-    /// A patient call for one lock, once a second.
+    /// One call a second for one lock, with a long timeout.
     Visit,
     Combine,
     Fleet,
