@@ -23,6 +23,7 @@ simulated! {
         server_may_freeze_for_while,
         server_that_lost_its_data_is_noticed,
         extension_that_the_server_has_lost_is_restored,
+        reconnect_prolongs_no_lease_without_renewal,
         lease_is_lost_at_expiry_if_server_is_silent,
         lease_is_lost_at_expiry_if_server_is_dead;
 }
@@ -87,6 +88,21 @@ async fn server_that_lost_its_data_is_noticed() {
     server.restart(Data::Lose);
     assert_eq!(guard.lost().await, LostReason::Gone);
     assert_eq!(start.elapsed(), 3 * ROUND_TRIP, "it reconnects, and checks its lease");
+}
+
+async fn reconnect_prolongs_no_lease_without_renewal() {
+    let (server, proxy, locks) = proxied().await;
+    let guard = locks.acquire("job", &OUTLASTS_RETRIES.renew(false)).await.expect("free");
+    sleep(Duration::from_secs(3)).await;
+
+    let scripts = || server.calls("eval") + server.calls("evalsha");
+    let before = scripts();
+    proxy.cut();
+    eventually("the lease is checked", || scripts() > before).await;
+    sleep(ATTEMPT).await;
+
+    let remaining: u64 = server.cli(&["PTTL", "job"]).parse().expect("it is a number");
+    assert!(remaining <= 2000 && !guard.is_lost(), "{remaining} ms remain");
 }
 
 /// The server stays silent, so only this process's clock ends the lease.
