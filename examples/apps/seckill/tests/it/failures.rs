@@ -64,7 +64,7 @@ fn an_unreachable_mongodb_is_named_without_its_password() {
 
 #[test]
 fn a_malformed_url_is_an_error() {
-    assert_one_sentence(&seckill(&["--redis", "localhost:6379"]), &["Redis", "localhost:6379"]);
+    assert_one_sentence(&seckill(&["--redis", "localhost:6379"]), &["Redis", "a scheme"]);
     assert_one_sentence(&seckill(&["--redis", "ann:hush@localhost"]), &["Redis"]);
     let output = seckill(&["--redis", "http://ann:hush@localhost/"]);
     assert_one_sentence(&output, &["cannot be read as a Redis URL"]);

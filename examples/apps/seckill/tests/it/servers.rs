@@ -38,7 +38,7 @@ fn all_modes_in_one_process() {
     for row in &rows[1..] {
         let numbers =
             ["sold", "left", "oversold", "turned_away", "errors"].map(|name| number(row, name));
-        assert_eq!(numbers, [60, 0, 0, 140, 0], "{row}");
+        assert_eq!(numbers, [120, 0, 0, 80, 0], "{row}");
     }
 
     for row in rows {
