@@ -34,8 +34,16 @@ cache-lock-runtime = { path = "cache-lock-runtime-$version" }
 MANIFEST
 
 cd "$home"
-# The feature `bson-2` allows an older bson than the oldest MongoDB driver does.
-sed --in-place '/^\[dependencies.bson-2\]$/{n;s/"2"/"2.11"/;}' "cache-lock-runtime-$version/Cargo.toml"
+
+require() { # DEPENDENCY VERSION
+    sed --in-place "/^\[dependencies.$1\]$/{n;s/\".*\"/\"$2\"/;}" ./*/Cargo.toml
+}
+
+# Our manifests allow older versions of these than the oldest MongoDB driver does.
+require bson-2 2.15
+require rustls 0.23.45
+require strsim 0.11.1
+
 RUSTC_BOOTSTRAP=1 cargo update --quiet -Z direct-minimal-versions
 # The MongoDB driver allows later versions of its macros, but does not compile with them.
 driver=$(sed -n '/^name = "mongodb"$/{n;s/^version = "\(.*\)"/\1/p;}' Cargo.lock)

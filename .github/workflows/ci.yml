@@ -132,7 +132,7 @@ jobs:
   features:
     name: Every set of features
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
