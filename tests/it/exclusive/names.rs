@@ -2,9 +2,10 @@
 //! its own channel. The tests of `owner` cover the owner tokens of clones.
 
 use cache_lock::LockManager;
-use test_support::{Proxy, RedisServer, wait_until};
+use test_support::{RedisServer, wait_until};
 
 use crate::common::{
+    proxied::behind_proxy,
     store::{LONG, guarded},
     waiters::{wait_until_idle, wait_until_listed},
 };
@@ -47,10 +48,8 @@ fn kill_connections(server: &RedisServer) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_manager_has_another_name_after_its_connections_have_ended() {
-    let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await;
-    let (locks, other) = (locks.expect("the server is there"), connect(&server).await);
+    let (server, proxy, locks) = behind_proxy().await;
+    let other = connect(&server).await;
     let old = wait_for_turn(&server, &locks, &other).await;
     wait_until("the manager listens", || channels(&server).contains(&old));
     wait_until_idle(&locks).await;

@@ -6,8 +6,9 @@ use cache_lock::{LockGuard, LostReason};
 use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
-use super::{EXPIRE, RENEWED, extensions, proxied};
+use super::{EXPIRE, RENEWED, extensions};
 use crate::common::{
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, loss},
     timing::{assert_within, pttl_of, validity, warm_manager, warm_up},
@@ -66,7 +67,7 @@ async fn bound_of_one_lease_is_one_lease(store: TestStore) {
 /// The record on the server outlasts `max_hold` by at most the latency of the request that extended
 /// it.
 async fn record_ends_at_bound() {
-    let (server, _proxy, locks) = proxied().await;
+    let (server, _proxy, locks) = behind_proxy().await;
     warm_up(&locks).await;
     let expire = ms(9000);
     let max_hold = expire + ms(300);
@@ -80,7 +81,7 @@ async fn record_ends_at_bound() {
 
 /// A renewal that waits for its connection is sent some time after its lease length was computed.
 async fn slow_renewal_does_not_pass_bound() {
-    let (server, proxy, locks) = proxied().await;
+    let (server, proxy, locks) = behind_proxy().await;
     let expire = Duration::from_secs(6);
     let max_hold = expire + ms(500);
     let options = PATIENT.expire(expire).max_hold(max_hold);

@@ -9,8 +9,9 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{EXPIRE, RENEWED, extensions, proxied};
+use super::{EXPIRE, RENEWED, extensions};
 use crate::common::{
+    proxied::behind_proxy,
     simulated::simulated,
     store::{PATIENT, loss},
     timing::{ATTEMPT, assert_within, pttl_of, validity, warm_up},
@@ -32,7 +33,7 @@ simulated! {
 const OUTLASTS_RETRIES: LockOptions = PATIENT.expire(Duration::from_secs(6));
 
 async fn renewal_that_fails_is_tried_again() {
-    let (server, proxy, locks) = proxied().await;
+    let (server, proxy, locks) = behind_proxy().await;
     let guard = locks.acquire("job", &OUTLASTS_RETRIES).await.expect("free");
     let before = proxy.accepted();
 
@@ -91,7 +92,7 @@ async fn server_that_lost_its_data_is_noticed() {
 }
 
 async fn reconnect_prolongs_no_lease_without_renewal() {
-    let (server, proxy, locks) = proxied().await;
+    let (server, proxy, locks) = behind_proxy().await;
     let guard = locks.acquire("job", &OUTLASTS_RETRIES.renew(false)).await.expect("free");
     sleep(Duration::from_secs(3)).await;
 
@@ -107,7 +108,7 @@ async fn reconnect_prolongs_no_lease_without_renewal() {
 
 /// The server stays silent, so only this process's clock ends the lease.
 async fn lease_is_lost_at_expiry_if_server_is_silent() {
-    let (_server, proxy, locks) = proxied().await;
+    let (_server, proxy, locks) = behind_proxy().await;
     warm_up(&locks).await;
 
     let (sender, dropped) = oneshot::channel::<()>();
@@ -170,7 +171,7 @@ async fn extension_that_the_server_has_lost_is_restored() {
     const HOUR: Duration = Duration::from_secs(3600);
 
     for options in [RENEWED, RENEWED.renew(false)] {
-        let (server, proxy, locks) = proxied().await;
+        let (server, proxy, locks) = behind_proxy().await;
         let guard = locks.acquire("room", &options).await.expect("it is free");
         guard.extend(HOUR).await.expect("it is held");
 

@@ -7,9 +7,9 @@ use cache_lock::{BackendErrorKind, LockError};
 use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
-use super::proxied;
 use crate::common::{
     poll::poll_once,
+    proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, records},
     timing::{validity, warm_up},
@@ -27,7 +27,7 @@ const DELAY: Duration = ms(500);
 const EXPIRE: Duration = Duration::from_secs(20);
 
 async fn reply_latency_is_subtracted_from_lease() {
-    let (_server, proxy, locks) = proxied().await;
+    let (_server, proxy, locks) = behind_proxy().await;
     warm_up(&locks).await;
     proxy.set(Direction::Replies, Fault::Delay(DELAY));
 
@@ -42,7 +42,7 @@ async fn reply_latency_is_subtracted_from_lease() {
 }
 
 async fn replies_slower_than_lease_grant_nothing() {
-    let (server, proxy, locks) = proxied().await;
+    let (server, proxy, locks) = behind_proxy().await;
     let options = PATIENT.expire(ms(300)).timeout(4 * DELAY);
 
     drop(locks.acquire("other", &PATIENT).await.expect("free"));
@@ -59,7 +59,7 @@ async fn replies_slower_than_lease_grant_nothing() {
 
 /// The reply arrives in time, but the caller is not polled until the lease has expired.
 async fn no_lock_if_the_reply_is_polled_after_the_lease_expires() {
-    let (server, _proxy, locks) = proxied().await;
+    let (server, _proxy, locks) = behind_proxy().await;
     let expire = Duration::from_secs(2);
     let options = PATIENT.expire(expire).timeout(Duration::ZERO);
 
