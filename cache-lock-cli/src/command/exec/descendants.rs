@@ -4,12 +4,15 @@
 //! and `/proc` lists that tree. On other systems nothing is found, and callers are left with the
 //! command's process group.
 
-use std::{fs, io, path::Path, process};
+use std::{collections::HashSet, fs, io, path::Path, process};
 
 use nix::{
     sys::signal::{Signal, kill, killpg},
     unistd::{Pid, getpid},
 };
+
+/// A command that keeps forking and exiting must not delay the watchdog's deadlines.
+const MAX_PASSES: usize = 8;
 
 /// Makes this process the parent of every descendant whose own parent exits.
 pub(super) fn adopt_orphans() -> io::Result<()> {
@@ -31,14 +34,33 @@ pub(super) fn children() -> Vec<Pid> {
     if are_visible() { children_of(getpid()) } else { Vec::new() }
 }
 
-/// These processes and all their descendants. Parents come first, so that a shell gets a signal
-/// before it can react to the death of its child.
-pub(super) fn trees_of(mut processes: Vec<Pid>) -> Vec<Pid> {
+/// All descendants of this process. Parents come first, so that a shell gets a signal before it can
+/// react to the death of its child.
+pub(super) fn all() -> Vec<Pid> {
+    if are_visible() { walk(children_of) } else { Vec::new() }
+}
+
+/// If a process exits during the walk, its children move to this process, whose list has already
+/// been read. So that list is read again until it has no new child.
+fn walk(mut children_of: impl FnMut(Pid) -> Vec<Pid>) -> Vec<Pid> {
+    let mut processes = Vec::new();
     let mut next = 0;
-    while let Some(&process) = processes.get(next) {
-        processes.extend(children_of(process));
-        next += 1;
+
+    for _ in 0..MAX_PASSES {
+        let known: HashSet<_> = processes.iter().copied().collect();
+        let mut new_children = children_of(getpid());
+        new_children.retain(|child| !known.contains(child));
+        if new_children.is_empty() {
+            break;
+        }
+
+        processes.extend(new_children);
+        while let Some(&process) = processes.get(next) {
+            processes.extend(children_of(process));
+            next += 1;
+        }
     }
+
     processes
 }
 
@@ -98,12 +120,55 @@ fn parse_pid(text: &str) -> Option<Pid> {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::process::{Command, Stdio};
+    use std::{
+        io::{BufRead, BufReader},
+        process::{Command, Stdio},
+    };
 
     use nix::unistd::{Pid, getpid};
     use test_support::TempDir;
 
-    use super::{children, search_children};
+    use super::{MAX_PASSES, adopt_orphans, children, children_of, search_children, walk};
+
+    #[test]
+    fn worker_is_found_if_its_parent_exits_during_the_walk() {
+        adopt_orphans().expect("Linux has subreapers");
+
+        // The worker ends when the test closes its input.
+        let mut shell = Command::new("sh")
+            .args(["-c", "exec 3<&0; cat <&3 & echo $!; wait"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("it runs");
+        let _input = shell.stdin.take();
+        let parent = Pid::from_raw(shell.id().cast_signed());
+
+        let mut line = String::new();
+        let mut output = BufReader::new(shell.stdout.take().expect("a pipe"));
+        output.read_line(&mut line).expect("a line");
+        let worker = Pid::from_raw(line.trim().parse().expect("a number"));
+
+        let found = walk(|process| {
+            if process == parent {
+                shell.kill().expect("it is a child");
+                shell.wait().expect("it ends");
+            }
+            children_of(process)
+        });
+
+        assert_eq!(found.iter().filter(|&&process| process == worker).count(), 1);
+    }
+
+    #[test]
+    fn walk_ends_if_orphans_keep_arriving() {
+        let mut orphans = (1..1_000).map(|number| Pid::from_raw(-number));
+
+        let found =
+            walk(|process| orphans.next().filter(|_| process == getpid()).into_iter().collect());
+
+        assert_eq!(found.len(), MAX_PASSES);
+    }
 
     #[test]
     fn child_is_found_with_and_without_the_list_of_the_kernel() {

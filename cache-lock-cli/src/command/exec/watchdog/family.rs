@@ -66,7 +66,7 @@ impl Family {
     /// Sends a signal once to each process and to the watchdog. Then it continues them, as a
     /// stopped process would not act on the signal.
     pub(super) fn signal_all(&self, signal: Signal) {
-        let processes = descendants::trees_of(descendants::children());
+        let processes = descendants::all();
         let own_group = getpgrp();
         let mut reached: HashSet<_> = processes.iter().copied().chain([own_group]).collect();
 
@@ -96,7 +96,7 @@ impl Family {
         }
 
         if let Some(group) = self.shared_group {
-            for process in descendants::trees_of(descendants::children()) {
+            for process in descendants::all() {
                 if getpgid(Some(process)) == Ok(group) {
                     send_to_process(process, signal);
                 }
