@@ -36,8 +36,9 @@ git ls-files -z | tar --create --null --files-from - | tar --extract --touch --d
 sed --in-place -E 's/^((cache-lock.* )?version = "[^"]+)"/\1-broken"/' "$sources/Cargo.toml"
 
 build() {
-    local cargo=(cargo build --release)
-    [ $profile = release ] || cargo=(env CARGO_INCREMENTAL=1 cargo build)
+    # Each bug changes a few lines, so an incremental build saves most of the time.
+    local cargo=(env CARGO_INCREMENTAL=1 cargo build)
+    [ $profile = debug ] || cargo+=(--release)
 
     (cd "$sources" && "${cargo[@]}" --quiet --package $package --target-dir "$target") || return
     # A broken program must not stay where the real one is expected.

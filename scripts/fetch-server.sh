@@ -14,6 +14,11 @@ if ! [ -x "$server" ]; then
         echo "fetch-server: micromamba is missing" >&2
         exit 1
     fi
-    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$package" >&2
+
+    # With `--quiet`, micromamba does not say why it fails.
+    if ! micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$package" >&2; then
+        echo "fetch-server: cannot install $package; list the versions with: micromamba search --channel conda-forge ${package%=*}" >&2
+        exit 1
+    fi
 fi
 echo "$server"

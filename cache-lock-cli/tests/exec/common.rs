@@ -60,9 +60,17 @@ pub(crate) fn wait_until_ended(process: &str) {
 }
 
 pub(crate) fn has_ended(process: &str) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    let stat = stat_of(process);
     // The parent may never reap the process.
     stat.is_empty() || stat.contains(") Z ")
+}
+
+pub(crate) fn wait_until_asleep(process: &str) {
+    wait_until("the process sleeps", || stat_of(process).contains(") S "));
+}
+
+fn stat_of(process: &str) -> String {
+    fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default()
 }
 
 pub(crate) fn only_child(process: u32) -> u32 {

@@ -3,7 +3,10 @@
 use test_support::{RedisServer, Running, signal};
 
 use crate::{
-    common::{PROGRAM, assert_lost, exec, try_lock, wait_for_renewals, wait_until_ended},
+    common::{
+        PROGRAM, assert_lost, exec, try_lock, wait_for_renewals, wait_until_asleep,
+        wait_until_ended,
+    },
     family::Family,
 };
 
@@ -70,7 +73,10 @@ fn lock_is_held_if_the_script_crashes_or_times_out() {
         let command = exec(&redis.url(), &["job", "--grace", "0s"], &script);
         let _ = command.wait_for_line("ready ");
 
-        signal(command.wait_for_line(victim).parse().expect("a number"), name);
+        // Until timeout(1) has stored its child's process ID, it exits with 143 on ALRM.
+        let victim = command.wait_for_line(victim);
+        wait_until_asleep(&victim);
+        signal(victim.parse().expect("a number"), name);
 
         assert_eq!(command.wait_for_line("worker got "), "TERM");
         assert_eq!(drain(&redis, &family, command), Some(code), "{wrapper} {name}");
