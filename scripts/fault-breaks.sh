@@ -16,7 +16,7 @@ if [ "${1:-}" = --search ]; then
     profile=debug
 fi
 
-target=$PWD/${CARGO_TARGET_DIR:-target}
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 work=$target/fault-breaks
 sources=$work/source
 breaks=("$@")
