@@ -11,8 +11,9 @@ use nix::{
     unistd::{Pid, getpid},
 };
 
-/// A command that keeps forking and exiting must not delay the watchdog's deadlines.
-const MAX_PASSES: usize = 8;
+/// The watchdog cannot send KILL during a walk, so it repeats only a few walks, and no long one.
+const MAX_WALKS: usize = 4;
+const LARGE_TREE: usize = 250;
 
 /// Makes this process the parent of every descendant whose own parent exits.
 pub(super) fn adopt_orphans() -> io::Result<()> {
@@ -34,33 +35,38 @@ pub(super) fn children() -> Vec<Pid> {
     if are_visible() { children_of(getpid()) } else { Vec::new() }
 }
 
-/// All descendants of this process. Parents come first, so that a shell gets a signal before it can
+/// The descendants of this process. Parents come first, so that a shell gets a signal before it can
 /// react to the death of its child.
 pub(super) fn all() -> Vec<Pid> {
-    if are_visible() { walk(children_of) } else { Vec::new() }
+    if are_visible() { walk_until_stable(children_of) } else { Vec::new() }
 }
 
-/// If a process exits during the walk, its children move to this process, whose list has already
-/// been read. So that list is read again until it has no new child.
-fn walk(mut children_of: impl FnMut(Pid) -> Vec<Pid>) -> Vec<Pid> {
+/// When a process or a thread exits, its children move to another list, which a walk may already
+/// have read. So the walk is repeated, within the limits, until it finds no new process.
+fn walk_until_stable(mut children_of: impl FnMut(Pid) -> Vec<Pid>) -> Vec<Pid> {
     let mut processes = Vec::new();
-    let mut next = 0;
+    let mut known = HashSet::new();
 
-    for _ in 0..MAX_PASSES {
-        let known: HashSet<_> = processes.iter().copied().collect();
-        let mut new_children = children_of(getpid());
-        new_children.retain(|child| !known.contains(child));
-        if new_children.is_empty() {
+    for _ in 0..MAX_WALKS {
+        let mut new = walk(&mut children_of);
+        new.retain(|&process| known.insert(process));
+        processes.extend(&new);
+
+        if new.is_empty() || processes.len() > LARGE_TREE {
             break;
-        }
-
-        processes.extend(new_children);
-        while let Some(&process) = processes.get(next) {
-            processes.extend(children_of(process));
-            next += 1;
         }
     }
 
+    processes
+}
+
+fn walk(mut children_of: impl FnMut(Pid) -> Vec<Pid>) -> Vec<Pid> {
+    let mut processes = children_of(getpid());
+    let mut next = 0;
+    while let Some(&process) = processes.get(next) {
+        processes.extend(children_of(process));
+        next += 1;
+    }
     processes
 }
 
@@ -128,7 +134,10 @@ mod tests {
     use nix::unistd::{Pid, getpid};
     use test_support::TempDir;
 
-    use super::{MAX_PASSES, adopt_orphans, children, children_of, search_children, walk};
+    use super::{
+        LARGE_TREE, MAX_WALKS, adopt_orphans, children, children_of, search_children,
+        walk_until_stable,
+    };
 
     #[test]
     fn worker_is_found_if_its_parent_exits_during_the_walk() {
@@ -149,7 +158,7 @@ mod tests {
         output.read_line(&mut line).expect("a line");
         let worker = Pid::from_raw(line.trim().parse().expect("a number"));
 
-        let found = walk(|process| {
+        let found = walk_until_stable(|process| {
             if process == parent {
                 shell.kill().expect("it is a child");
                 shell.wait().expect("it ends");
@@ -161,13 +170,18 @@ mod tests {
     }
 
     #[test]
-    fn walk_ends_if_orphans_keep_arriving() {
-        let mut orphans = (1..1_000).map(|number| Pid::from_raw(-number));
+    fn walks_are_limited_if_new_processes_keep_arriving() {
+        for (arrivals, walks) in [(1, MAX_WALKS), (LARGE_TREE + 1, 1)] {
+            // No real process has a negative number.
+            let mut orphans = (1..10_000).map(|number| Pid::from_raw(-number));
 
-        let found =
-            walk(|process| orphans.next().filter(|_| process == getpid()).into_iter().collect());
+            let found = walk_until_stable(|process| {
+                let count = if process == getpid() { arrivals } else { 0 };
+                orphans.by_ref().take(count).collect()
+            });
 
-        assert_eq!(found.len(), MAX_PASSES);
+            assert_eq!(found.len(), arrivals * walks);
+        }
     }
 
     #[test]
