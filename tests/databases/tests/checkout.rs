@@ -215,11 +215,14 @@ async fn kill_holder(program: &str, name: &str, sales: i32) {
     };
     time::timeout(Duration::from_secs(60), first_sales).await.expect("the program sells");
 
-    wait_until("it holds the lock", || {
-        redis.cli(&["EXISTS", &format!("{name}:stock:phone")]) == "1"
-    });
+    let key = format!("{name}:stock:phone");
+    wait_until("it holds the lock", || redis.cli(&["EXISTS", &key]) == "1");
     killed.process.signal("KILL");
     assert_eq!(killed.finish().code, None);
+
+    // The rest of the lease would use up half of the buyers' timeout.
+    assert_ne!(redis.cli(&["PTTL", &key]), "-1", "the lock would never expire");
+    redis.cli(&["PEXPIRE", &key, "1000"]);
 
     for copy in [(); 2].map(|()| start(program, &redis, &mongo)) {
         let output = copy.finish();
