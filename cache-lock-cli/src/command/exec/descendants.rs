@@ -128,7 +128,7 @@ fn parse_pid(text: &str) -> Option<Pid> {
 mod tests {
     use std::{
         io::{BufRead, BufReader},
-        process::{Command, Stdio},
+        process::{Child, Command, Stdio},
     };
 
     use nix::unistd::{Pid, getpid};
@@ -139,24 +139,30 @@ mod tests {
         walk_until_stable,
     };
 
-    #[test]
-    fn worker_is_found_if_its_parent_exits_during_the_walk() {
-        adopt_orphans().expect("Linux has subreapers");
-
-        // The worker ends when the test closes its input.
+    /// Returns a shell and its child, which ends when the shell's input is closed.
+    fn shell_and_worker() -> (Child, Pid) {
         let mut shell = Command::new("sh")
             .args(["-c", "exec 3<&0; cat <&3 & echo $!; wait"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .expect("it runs");
-        let _input = shell.stdin.take();
-        let parent = Pid::from_raw(shell.id().cast_signed());
 
         let mut line = String::new();
         let mut output = BufReader::new(shell.stdout.take().expect("a pipe"));
         output.read_line(&mut line).expect("a line");
-        let worker = Pid::from_raw(line.trim().parse().expect("a number"));
+
+        (shell, Pid::from_raw(line.trim().parse().expect("a number")))
+    }
+
+    #[test]
+    fn worker_is_found_if_its_parent_exits_during_the_walk() {
+        adopt_orphans().expect("Linux has subreapers");
+        let (mut shell, worker) = shell_and_worker();
+        let parent = Pid::from_raw(shell.id().cast_signed());
+
+        // `wait` would close the input.
+        let _input = shell.stdin.take();
 
         let found = walk_until_stable(|process| {
             if process == parent {
