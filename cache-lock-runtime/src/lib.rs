@@ -25,8 +25,6 @@ mod tests;
 mod types;
 mod util;
 
-#[doc(hidden)]
-pub use crate::api::deprecated::Released;
 #[cfg(feature = "mongodb")]
 pub use crate::fenced::{Abort, FencedCollection, FencedSession};
 #[cfg(feature = "redis")]

@@ -16,4 +16,5 @@ pub(crate) mod task_stack;
 pub(crate) mod throttle;
 pub(crate) mod timer_queue;
 pub(crate) mod wait_group;
+pub(crate) mod warn_once;
 pub mod warning;

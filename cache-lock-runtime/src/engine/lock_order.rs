@@ -16,7 +16,7 @@ use std::{
 
 use crate::{
     types::key::LockKey,
-    util::{escaped::Escaped, log, mutex::Mutex},
+    util::{escaped::Escaped, log, mutex::Mutex, warn_once::WarnOnce},
 };
 
 /// Pairs beyond this number are not remembered, as keys with many parts make many groups.
@@ -44,7 +44,7 @@ pub(crate) struct LockOrder {
     /// Panics instead of warning.
     strict: bool,
     tables: Mutex<Tables>,
-    warned_of_full_table: AtomicBool,
+    full_table_warning: WarnOnce,
 }
 
 #[derive(Debug, Default)]
@@ -90,7 +90,7 @@ type Conflict<'a> = (Nesting<'a>, LockKey, LockKey);
 
 impl LockOrder {
     pub(crate) fn new(strict: bool) -> Self {
-        Self { strict, tables: Mutex::default(), warned_of_full_table: AtomicBool::new(false) }
+        Self { strict, tables: Mutex::default(), full_table_warning: WarnOnce::default() }
     }
 
     /// Records that a caller waits for the sorted `keys` while it holds `held`, outermost first.
@@ -115,7 +115,7 @@ impl LockOrder {
     }
 
     fn warn_of_full_table(&self) {
-        if !self.warned_of_full_table.swap(true, atomic::Ordering::Relaxed) {
+        if self.full_table_warning.admit() {
             log::warn!(
                 pairs = MAX_PAIRS,
                 "the lock order table is full, so possible deadlocks between further keys are not reported"

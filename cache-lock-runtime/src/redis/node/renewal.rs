@@ -8,7 +8,7 @@ use super::{
     credentials::{self, Credentials},
     settings::RedisSettings,
 };
-use crate::{types::error::BackendError, util::log};
+use crate::{types::error::BackendError, util::log, util::warn_once::WarnOnce};
 
 /// A provider may return credentials that have already expired, and is then called at this
 /// interval. A shorter one floods the provider, and a longer one lets short-lived credentials
@@ -23,12 +23,12 @@ pub(super) struct Renewal {
     /// `None` if the credentials do not expire.
     pause: Option<Duration>,
     last_pause: Duration,
-    has_warned: bool,
+    failure_warning: WarnOnce,
 }
 
 impl Renewal {
     pub(super) fn new(after: Option<Duration>) -> Self {
-        Self { pause: after, last_pause: Duration::ZERO, has_warned: false }
+        Self { pause: after, last_pause: Duration::ZERO, failure_warning: WarnOnce::default() }
     }
 
     /// Waits until new credentials are due, and until the provider has returned them.
@@ -51,13 +51,12 @@ impl Renewal {
     }
 
     pub(super) fn succeeded(&mut self) {
-        self.has_warned = false;
+        self.failure_warning.reset();
     }
 
     pub(super) fn failed(&mut self, error: &BackendError, server: &str) {
         self.pause = Some(self.last_pause.min(LONGEST_PAUSE_AFTER_FAILURE));
-        if !self.has_warned {
-            self.has_warned = true;
+        if self.failure_warning.admit() {
             log::warn!(server, %error, "no new credentials for an open connection yet; trying again");
         }
     }

@@ -25,7 +25,7 @@ use self::certificates::{Certificates, Texts, invalid};
 use super::{socket::Transport, tls_config::TlsConfig};
 use crate::{
     types::error::BackendError,
-    util::{log, mutex::Mutex},
+    util::{log, mutex::Mutex, warn_once::WarnOnce},
 };
 
 /// A full server closes a TLS connection without a reason. This pause keeps the attempts below ten
@@ -54,7 +54,7 @@ impl Connector {
         }
 
         let last_valid = Mutex::new(Arc::new(certificates));
-        let source = Source { config, last_valid, has_warned: AtomicBool::new(false) };
+        let source = Source { config, last_valid, reload_warning: WarnOnce::default() };
         Ok(Self { source: Arc::new(source), server_name, second_name: None })
     }
 
@@ -100,7 +100,7 @@ fn is_closed(error: &io::Error) -> bool {
 struct Source {
     config: TlsConfig,
     last_valid: Mutex<Arc<Certificates>>,
-    has_warned: AtomicBool,
+    reload_warning: WarnOnce,
 }
 
 impl Source {
@@ -111,9 +111,12 @@ impl Source {
             let source = Arc::clone(self);
             let error = spawn_blocking(move || source.reload()).await.ok().and_then(Result::err);
 
-            let has_warned = self.has_warned.swap(error.is_some(), Relaxed);
-            if !has_warned && let Some(error) = error {
-                log::warn!(%error, "TLS files not reloaded; using the last valid certificates");
+            match error {
+                None => self.reload_warning.reset(),
+                Some(error) if self.reload_warning.admit() => {
+                    log::warn!(%error, "TLS files not reloaded; using the last valid certificates");
+                }
+                Some(_) => {}
             }
         }
 

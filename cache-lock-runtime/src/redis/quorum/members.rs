@@ -29,7 +29,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         owner::TokenSource,
     },
-    util::{clock::Instant, log, mutex::Mutex},
+    util::{clock::Instant, log, mutex::Mutex, warn_once::WarnOnce},
 };
 
 /// A server that has owed a reply for this long, beyond two of its round trips, gets no further
@@ -47,7 +47,7 @@ pub(super) struct Members {
     pub(super) name: String,
     pub(super) register: Arc<Register>,
     presence: Mutex<Vec<Presence>>,
-    is_refusing: Vec<AtomicBool>,
+    refusal_warnings: Vec<WarnOnce>,
     tokens: Arc<TokenSource>,
     events: mpsc::UnboundedSender<Event>,
 }
@@ -64,7 +64,7 @@ impl Members {
         let names = Vec::from_iter(addresses.iter().map(|address| address.name()));
         let name = format!("the quorum of {}", names.join(", "));
         let presence = Mutex::new(vec![Presence::Responsive; names.len()]);
-        let is_refusing = names.iter().map(|_| AtomicBool::new(false)).collect();
+        let refusal_warnings = names.iter().map(|_| WarnOnce::default()).collect();
         let register = Register::new(names.into_iter(), restart_wait);
 
         let link = |(number, address)| {
@@ -74,7 +74,7 @@ impl Members {
         };
         let links = addresses.into_iter().enumerate().map(link).collect();
 
-        Self { links, name, register, presence, is_refusing, tokens, events }
+        Self { links, name, register, presence, refusal_warnings, tokens, events }
     }
 
     /// New links whose connections skip the admission check.
@@ -126,8 +126,10 @@ impl Members {
     /// Logs that a server refuses votes, once until it has granted one again. No call fails, so an
     /// operator would not notice.
     pub(super) fn note_refusal(&self, server: usize, refusal: Option<&BackendError>) {
-        let has_warned = self.is_refusing[server].swap(refusal.is_some(), Ordering::Relaxed);
-        if !has_warned && let Some(error) = refusal {
+        let warning = &self.refusal_warnings[server];
+        let Some(error) = refusal else { return warning.reset() };
+
+        if warning.admit() {
             log::warn!(server = self.links[server].server.name(), %error, "a server of the quorum refuses locks");
         }
     }

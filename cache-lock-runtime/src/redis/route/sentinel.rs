@@ -47,7 +47,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         owner::TokenSource,
     },
-    util::{clock::Instant, log, mutex::Mutex, slot::Slot, warning},
+    util::{clock::Instant, log, mutex::Mutex, slot::Slot, warn_once::WarnOnce, warning},
 };
 
 /// The time between two polls of a sentinel, whose notification may be lost. With more, a manager
@@ -78,7 +78,7 @@ pub(crate) struct Sentinels {
     /// Until when connection attempts wait for a majority. It counts from the first response that
     /// names a primary.
     majority_deadline: OnceLock<Instant>,
-    warned_of_minority: AtomicBool,
+    minority_warning: WarnOnce,
     disagreement: Mutex<Episode>,
 }
 
@@ -113,7 +113,7 @@ impl Sentinels {
             settings: RedisSettings { client_name: None, ..settings.clone() },
             begun: AtomicBool::new(false),
             majority_deadline: OnceLock::new(),
-            warned_of_minority: AtomicBool::new(false),
+            minority_warning: WarnOnce::default(),
             disagreement: Mutex::default(),
         }
     }
@@ -171,8 +171,7 @@ impl Sentinels {
     }
 
     fn warn_of_minority(&self) {
-        let has_warned = self.warned_of_minority.swap(true, Ordering::Relaxed);
-        if !has_warned {
+        if self.minority_warning.admit() {
             log::warn!(
                 server = &*self.name(),
                 "no majority of the URL's sentinels responded; using the primary reported by those that did"

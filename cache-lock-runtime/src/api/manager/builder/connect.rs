@@ -95,7 +95,7 @@ impl LockManagerBuilder {
     /// [`LockError::Connect`] if the URL is invalid, [`LockError::InvalidOption`] if a setting is
     /// out of range, and [`LockError::InvalidName`].
     pub fn connect_lazy(self, url: &str) -> Result<LockManager, LockError> {
-        Ok(Arc::new(self.build_on_redis(Target::Url(url))?).into())
+        Ok(LockManager { core: Arc::new(self.build_on_redis(Target::Url(url))?) })
     }
 
     async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
@@ -108,7 +108,7 @@ impl LockManagerBuilder {
             servers.check(give_up).await.map_err(error)?;
         }
 
-        Ok(core.into())
+        Ok(LockManager { core })
     }
 
     fn build_on_redis(mut self, target: Target<'_>) -> Result<Core, LockError> {
