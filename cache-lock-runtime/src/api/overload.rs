@@ -7,7 +7,7 @@ use crate::util::{log, throttle::Kind, warning};
 
 /// A wait is long from this time on. A call leaves right after its wait if it has held the lock for
 /// less than a tenth of the wait. A higher value misses overloads whose clients give up sooner, and
-/// a lower one takes ordinary cancellations for an overload. Both values are guesses.
+/// a lower one takes ordinary cancellations for an overload.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// Called when a body is dropped, or has finished without its caller.

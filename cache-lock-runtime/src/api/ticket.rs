@@ -32,9 +32,9 @@ use crate::{
 };
 
 /// Text with a longer record is refused as no ticket. The limit must exceed every record that a
-/// store writes for a ticket, and the margin is a guess.
+/// store writes for a ticket.
 const LONGEST_RECORD: usize = 256;
-/// Leaves room for trailing whitespace after the longest key. The margin is a guess.
+/// Leaves room for trailing whitespace after the longest key.
 const LONGEST_KEY: usize = MAX_LEN + 64;
 
 /// A ticket that transfers a held lock to another process.

@@ -59,7 +59,7 @@ use crate::{
 
 /// How long the lead may stay free before all waiters are woken, and how long a woken leader may go
 /// without a poll. A caller that is never polled delays the others by this time. With less, a busy
-/// runtime causes needless wake-ups and second leaders. The value is a guess.
+/// runtime causes needless wake-ups and second leaders.
 const LEAD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Identifies a flight. Callers with another value type, or without a lock, have separate flights.

@@ -5,8 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use crate::util::{clock::Instant, mutex::Mutex};
 
 /// This many drops within the window are an overload. A lower rate would also warn of a few clients
-/// with short timeouts, and a higher one would miss the overload of a key with slow bodies. Both
-/// values are guesses.
+/// with short timeouts, and a higher one would miss the overload of a key with slow bodies.
 const MIN_DROPS: usize = 20;
 const WINDOW: Duration = Duration::from_secs(60);
 

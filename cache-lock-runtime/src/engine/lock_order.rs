@@ -20,15 +20,12 @@ use crate::{
 };
 
 /// Pairs beyond this number are not remembered, as keys with many parts make many groups.
-/// A higher limit takes more memory, and a lower one misses more conflicts. The value is a guess.
 const MAX_PAIRS: usize = 1024;
 /// The most keys that stand for a set in the check: the first and the last of each prefix.
-/// More slow each nested set down, and fewer miss the conflicts of its later prefixes. The value is
-/// a guess.
 const MAX_SAMPLES: usize = 16;
 /// Of the locks that enclose a nesting, only this many outermost and this many innermost ones are
 /// compared. More slow a deep nesting down. Fewer may overlook the lock that makes two orders safe,
-/// which causes a false alarm. The value is a guess.
+/// which causes a false alarm.
 const MAX_AROUND: usize = 8;
 
 const ADVICE: &str = "two callers may wait for each other until their timeouts; acquire both locks \

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::{fence::Fence, topology::Topology};
 
 /// With less, a pool that is only busy fails the write. With more, transactions that wait for each
-/// other's connections block their documents for longer. The value is a guess.
+/// other's connections block their documents for longer.
 const SECOND_CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A session with an open transaction.

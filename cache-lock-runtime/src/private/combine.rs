@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The default of `combine_at_most`. A larger group holds the lock for longer, and its failure hits
-/// more calls. With smaller groups, a backlog takes more sections. The value is a guess.
+/// more calls. With smaller groups, a backlog takes more sections.
 pub const MOST_ITEMS: usize = 1000;
 
 /// Checks a constant `combine_at_most`.

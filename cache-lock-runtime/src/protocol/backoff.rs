@@ -23,27 +23,27 @@ use fastrand::Rng;
 use crate::util::clock::Instant;
 
 /// Polling starts with this pause, since most sections are short. A longer one notices a release
-/// later, and a shorter one costs the server more requests. The value is a guess.
+/// later, and a shorter one costs the server more requests.
 const SHORTEST_PAUSE: Duration = Duration::from_micros(400);
 /// The pause of a long wait or outage. A longer one notices a release or a recovery later, and a
-/// shorter one costs more requests for as long as the wait lasts. The value is a guess.
+/// shorter one costs more requests for as long as the wait lasts.
 const LONGEST_PAUSE: Duration = Duration::from_millis(64);
 /// A pause is the wait so far divided by this, so polling adds little to the wait. A larger divisor
 /// costs more requests. With a smaller one, an old waiter polls so rarely that it misses yields.
-/// The cost row `busy-managers` shows both. The value is a guess.
+/// The cost row `busy-managers` shows both.
 const WAIT_DIVISOR: u32 = 256;
 
 /// After a yield, the first manager on the waiting list pauses for up to this long. If the pause is
 /// shorter, fewer clients that poll find the lock free. If it is longer, the lock is unused for
-/// longer. The value is a guess (the test `contended_lock_stays_free_four_times_a_second`).
+/// longer (the test `contended_lock_stays_free_four_times_a_second`).
 const IN_YIELD: Duration = Duration::from_millis(4);
 /// The manager that has yielded pauses for up to this much longer. With less, it may overtake the
 /// first manager on the waiting list. With more, its callers wait longer although no rival may
-/// exist. The value is a guess.
+/// exist.
 const AFTER_YIELD: Duration = Duration::from_millis(2);
 
 /// The shortest pause and the divisor of [`Backoff::slowly`]. Shorter pauses add load to a server
-/// that is failing or busy, and longer ones notice its recovery later. Both values are guesses.
+/// that is failing or busy, and longer ones notice its recovery later.
 const SLOW_SHORTEST: Duration = Duration::from_millis(4);
 const SLOW_WAIT_DIVISOR: u32 = 16;
 
@@ -52,7 +52,7 @@ const SLOW_WAIT_DIVISOR: u32 = 16;
 /// The upper bound must stay below 5 s, since the waiting list expires that long after the last
 /// request. A higher one lengthens the delay after a lost grant, and a lower one costs more
 /// requests (the test `listed_waiter_retries_every_second`). The lower bound likewise trades the
-/// delay after an expiry against requests. Both values are guesses.
+/// delay after an expiry against requests.
 const LISTED: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
 /// The pauses of one wait. They have jitter, so that waiters do not retry together (M. Brooker,

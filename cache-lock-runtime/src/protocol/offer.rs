@@ -28,12 +28,12 @@ use crate::{
 };
 
 /// The head start of a caller that is not known to be slow. If it is longer, a parked caller delays
-/// the others for longer. If it is shorter, callers on a busy runtime lose their order. The value
-/// is a guess (the test `wake_ups_double_after_the_head_start`).
+/// the others for longer. If it is shorter, callers on a busy runtime lose their order (the test
+/// `wake_ups_double_after_the_head_start`).
 const HEAD_START: Duration = Duration::from_millis(100);
 /// The pause before more waiters are woken. A shorter one wakes waiters needlessly, which disturbs
 /// their order and slows a busy runtime down. With a longer one, a running caller waits longer
-/// behind parked ones (the test `call_passes_many_parked_waiters`). The value is a guess.
+/// behind parked ones (the test `call_passes_many_parked_waiters`).
 const WAKE_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -163,13 +163,13 @@ fn length_alone(waiter: &Waiter, env: &Env<'_>) -> Duration {
 
 /// The length of an offer to a caller that is not known to be slow. With less, the callers of a
 /// busy runtime lose their leases during a burst, and request them again. With more, the body gets
-/// less of its lease. The tenth is a guess.
+/// less of its lease.
 fn usual_length(settings: &Settings, env: &Env<'_>) -> Duration {
     (settings.expire / 10).min(env.attempt)
 }
 
 /// The time that a slow caller needs, which is zero for other callers. It is twice the caller's
-/// last polling delay, since the next delay may be longer. The factor is a guess.
+/// last polling delay, since the next delay may be longer.
 fn time_needed(waiter: &Waiter) -> Duration {
     let Some(delay) = waiter.delay else { return Duration::ZERO };
     (delay * 2).min(longest(&waiter.settings))

@@ -6,7 +6,7 @@ use crate::util::clock::Instant;
 
 /// For this long after a rival was seen, it probably still wants the lock. With a longer time, a
 /// manager that is alone again keeps yielding often. With a shorter one, a rival that polls gets
-/// fewer chances. The value is a guess.
+/// fewer chances.
 const RECENT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]

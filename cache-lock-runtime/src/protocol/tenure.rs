@@ -281,7 +281,7 @@ impl Tenure {
     /// enough, since renewal starts at once. Without renewal, it needs nine tenths.
     ///
     /// Larger fractions replace more hand-overs with a pass. With smaller ones, a body may lose its
-    /// lock long before its `expire`. Both values are guesses.
+    /// lock long before its `expire`.
     pub(super) fn lasts_for(&self, settings: &Settings, now: Instant) -> bool {
         // The allowance for clock drift is left out, since not even a new tenure has that time.
         let requested = valid_until(now, settings.expire) - now;

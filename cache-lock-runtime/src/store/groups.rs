@@ -9,7 +9,7 @@ use crate::{protocol::messages::AcquireError, types::key::LockKey, util::clock::
 // The scripts have the same constants.
 
 /// How long a group's record outlasts its last renewal. If it is longer, members wait longer for a
-/// dead leader. If it is shorter, a leader's pause fails their calls sooner. The value is a guess.
+/// dead leader. If it is shorter, a leader's pause fails their calls sooner.
 pub(crate) const GROUP_LIFETIME: Duration = Duration::from_secs(5);
 /// After this time without a renewal, a leader may be dead. It covers two renewals, which are
 /// 200 ms apart. With more, further calls join a dead leader's group and fail. With less, one late
@@ -17,11 +17,10 @@ pub(crate) const GROUP_LIFETIME: Duration = Duration::from_secs(5);
 pub(crate) const MISSED_RENEWALS: Duration = Duration::from_millis(500);
 /// How long a verdict waits for members that cannot reach the server. With less, a shorter stall
 /// fails calls whose items have run. With more, records take memory for longer, and members report
-/// an outage later. The value is a guess.
+/// an outage later.
 pub(crate) const VERDICT_LIFETIME: Duration = Duration::from_secs(20);
-/// The most bytes of JSON that the members of a group may post. With more, one reply holds up the
-/// server and the link for longer. With fewer, large items need more sections. The value is a
-/// guess.
+/// The most bytes of JSON that the members of a group may post, since a large reply holds up the
+/// server and the link.
 pub(crate) const GROUP_BYTES: usize = 1 << 20;
 
 /// The calls that may share a group.

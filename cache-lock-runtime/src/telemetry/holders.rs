@@ -7,7 +7,7 @@ use super::{counts::Counts, metrics::Prefix};
 use crate::{types::lease::Lease, util::clock::Instant};
 
 /// Each sample visits all leases on the driver, so a shorter period takes more of its time. With a
-/// longer one, the gauges lag further behind. The value is a guess.
+/// longer one, the gauges lag further behind.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Samples a manager's leases until the future is dropped, which resets the gauges.

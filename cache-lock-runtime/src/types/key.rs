@@ -17,8 +17,8 @@ mod problem;
 use self::header::Header;
 pub use self::{builder::KeyBuilder, problem::KeyProblem};
 
-/// The longest key that is accepted, in bytes. A higher limit lets input from outside inflate
-/// requests, records and logs, and a lower one refuses more keys. The value is a guess.
+/// The longest key that is accepted, in bytes. Input from outside must not inflate requests,
+/// records and logs.
 pub(crate) const MAX_LEN: usize = 1024;
 
 /// The name of a lock: a prefix for the kind of resource, followed by parts that identify one

@@ -11,8 +11,7 @@ use super::{
 };
 use crate::util::{log, warning};
 
-/// The longest name in bytes. A higher limit lets the name lengthen every request and record, and a
-/// lower one refuses more names. The value is a guess.
+/// The longest name in bytes.
 const MAX_LEN: usize = 128;
 
 /// The text that precedes each key in the store: a name and a colon, or nothing.

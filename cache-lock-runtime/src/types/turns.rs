@@ -12,8 +12,7 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use crate::util::{clock::Instant, mutex::Mutex, signal::Signal};
 
 /// How long a free turn is reserved for the first call. If it is longer, a parked call delays the
-/// others for longer. If it is shorter, calls on a busy runtime lose their order. The value is a
-/// guess.
+/// others for longer. If it is shorter, calls on a busy runtime lose their order.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 #[derive(Default)]

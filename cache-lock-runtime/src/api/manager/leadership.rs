@@ -9,9 +9,9 @@ use crate::{
     util::{clock::Instant, log},
 };
 
-/// The longest pause after a loss. The pause is random, so that candidates do not retry in step.
-/// A longer pause can leave the key without a leader for longer, and a shorter one spreads the
-/// retries less. The value is a guess.
+/// The longest pause after a loss. The pause is random, so that candidates do not retry in step. A
+/// longer pause can leave the key without a leader for longer, and a shorter one spreads the
+/// retries less.
 const LONGEST_PAUSE_AFTER_LOSS: Duration = Duration::from_secs(1);
 
 impl LockManager {

@@ -21,8 +21,8 @@ impl<T: Serialize + DeserializeOwned> Json for T {}
 
 /// Begins a line that has the reason for a failure in place of results.
 const FAILURE: char = '!';
-/// Each call of a group gets the reason, so a longer one enlarges the verdict many times over. A
-/// shorter one may cut off the cause. The value, in characters, is a guess.
+/// The limit, in characters. Each call of a group gets the reason, so a long one enlarges the
+/// verdict many times over.
 const LONGEST_REASON: usize = 500;
 
 /// Returns one line, or the reason why the value would not arrive unchanged.

@@ -28,13 +28,11 @@ use crate::{
     },
 };
 
-/// The number of shards, each with its own mutex. With fewer, threads wait for each other more
-/// often. With more, each manager takes more memory. The value is a guess.
+/// The number of shards, each with its own mutex.
 const SHARDS: usize = 16;
 
-/// A shard with more capacity than this shrinks when it is less than an eighth full.
-/// Higher values keep more memory after a burst, and lower ones make a small map shrink and grow
-/// repeatedly. Both values are guesses.
+/// A shard with more capacity than this shrinks when it is less than an eighth full, so that a
+/// burst does not keep its memory.
 const ROOM: usize = 128;
 
 /// The entry of a key in one lane.

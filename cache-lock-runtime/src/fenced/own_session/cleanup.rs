@@ -27,34 +27,33 @@ use crate::{
 
 /// The probes before and after the first kill are short. Otherwise cancelled updates would pile up
 /// on the server while they wait for their kills. An even shorter probe would kill more sessions
-/// whose writes are about to end. The length is a guess.
+/// whose writes are about to end.
 const SHORT_PROBES: u32 = 2;
 const SHORT_PROBE: Duration = Duration::from_millis(100);
 /// If every write takes longer than this, all probes time out, and a gate stays closed in error. A
 /// longer probe would need a longer silence before a gate opens.
 const LONG_PROBE: Duration = Duration::from_secs(2);
-/// A long probe occupies a connection while it waits, and the driver's default pool has ten.
-/// More would starve the user's requests, and with fewer, more cleanups poll. The value is a guess.
+/// A long probe occupies a connection while it waits, and the driver's default pool has ten. More
+/// would starve the user's requests, and with fewer, more cleanups poll.
 static LONG_PROBES: Semaphore = Semaphore::const_new(4);
 /// While all long probes are taken, a cleanup polls with probes of this length. Longer ones fill
-/// the pool, and shorter ones time out on a free session of a slow server. The value is a guess.
+/// the pool, and shorter ones time out on a free session of a slow server.
 const POLL: Duration = Duration::from_millis(25);
 
 /// The time that a probe gets for its connection and its round trip. It doubles on a slow server.
 /// With less, healthy probes are abandoned. With more, a lost probe delays the cleanup for longer.
-/// Both values are guesses.
 const FIRST_MARGIN: Duration = Duration::from_secs(1);
 const LONGEST_MARGIN: Duration = Duration::from_secs(4);
 
 /// The least time from one probe to the next, which doubles. Shorter intervals send more probes,
-/// and longer ones keep the gate closed after the upsert has ended. Both values are guesses.
+/// and longer ones keep the gate closed after the upsert has ended.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a probe without a time limit keeps its gate closed. It must stay well below the gate's
 /// `LONGEST_SILENCE`, or upserts would slip through. A shorter time only takes more timers.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// The next probe waits this long for a kill, whose server may no longer be the primary. With
-/// less, the probe may come before the kill. With more, a lost kill delays it. It is a guess.
+/// The next probe waits this long for a kill, whose server may no longer be the primary. With less,
+/// the probe may come before the kill. With more, a lost kill delays it.
 const KILL_WAIT: Duration = Duration::from_millis(250);
 /// A write waits longest for a dead process's transaction, which by default ends within 90 s.
 /// An earlier end could return a busy session to the pool. A later one keeps a gate closed for

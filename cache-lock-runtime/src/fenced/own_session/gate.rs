@@ -36,7 +36,7 @@ use crate::{
 const LONGEST_SILENCE: Duration = Duration::from_secs(4);
 
 /// Most cancelled upserts have ended by then, even on a slow server, so an earlier warning would
-/// often be false. A later one leaves a wait unexplained for longer. The value is a guess.
+/// often be false. A later one leaves a wait unexplained for longer.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
 /// The gates of each key, including its namespace.

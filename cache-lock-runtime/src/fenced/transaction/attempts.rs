@@ -9,7 +9,7 @@ use mongodb::error::{Error, ErrorKind, Result};
 
 const NO_SUCH_TRANSACTION: i32 = 251;
 /// With fewer, a series of failovers fails a healthy transaction. With more, a body that ignores an
-/// error runs more often in vain. The value is a guess.
+/// error runs more often in vain.
 const MOST_ABORTED: u32 = 5;
 
 #[derive(Default)]

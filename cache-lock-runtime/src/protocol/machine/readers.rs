@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// How long readers rely on a reply. If it is longer, a writer whose demand is lost waits longer.
-/// If it is shorter, more readers wait for a check, which costs a request. The value is a guess.
+/// If it is shorter, more readers wait for a check, which costs a request.
 const TRUSTED_FOR: Duration = Duration::from_millis(100);
 
 impl Machine<'_> {

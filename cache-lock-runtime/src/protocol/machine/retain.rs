@@ -23,8 +23,7 @@ use crate::{
 };
 
 /// The time that a holder needs to react to a demand. With less, a caller that does not wait is
-/// refused an idle lock. With more, each refusal of a lock that is in use comes later. The value is
-/// a guess.
+/// refused an idle lock. With more, each refusal of a lock that is in use comes later.
 const RELEASED_WITHIN: Duration = Duration::from_millis(10);
 
 impl Machine<'_> {

@@ -29,7 +29,7 @@ use crate::{
 /// A lock is free for a round trip between a release and the request that follows its reply. If the
 /// round trip is at least this long, that is yield enough for a set. With a smaller value, a set in
 /// a loop leaves clients that poll too little time. With a larger one, a distant set takes a round
-/// trip per lock after each yield (the cost row `retained-set`). The value is a guess.
+/// trip per lock after each yield (the cost row `retained-set`).
 const LONG_YIELD: Duration = Duration::from_millis(15);
 
 impl Machine<'_> {
@@ -76,7 +76,7 @@ impl Machine<'_> {
         let began = lease.acquired().max(requested_at + self.queue.round_trip);
 
         // The maximum fades, or one long section would rule out longer turns for good. If it faded
-        // faster, long sections among many short ones would be forgotten. The rate is a guess.
+        // faster, long sections among many short ones would be forgotten.
         let faded = self.queue.longest_section.unwrap_or_default() * 15 / 16;
         self.queue.longest_section = Some(faded.max(self.env.now - began));
     }

@@ -15,7 +15,7 @@ use crate::{
 
 /// A member that has not polled for this long is skipped. A manager polls far more often, unless
 /// its thread is stuck. With more, a stuck manager blocks a free lock for longer, and with less, a
-/// slow one is overtaken. The value is a guess.
+/// slow one is overtaken.
 const STALE_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Default)]

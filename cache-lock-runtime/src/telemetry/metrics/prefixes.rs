@@ -10,12 +10,11 @@ use std::{
 
 use crate::types::key::LockKey;
 
-/// The number of prefixes per manager that get their own label value. All further ones share
-/// [`OTHER`]. A higher limit allows more time series, and a lower one merges more locks that an
-/// operator wants to see apart. The value is a guess.
+/// The number of prefixes per manager that get their own label value, and so their own time series.
+/// All further ones share [`OTHER`].
 const MOST: usize = 100;
-/// The keys of `exact_key` may all begin differently, so they have a limit of their own.
-/// Otherwise they would crowd out the other prefixes. The value is a guess.
+/// The keys of `exact_key` may all begin differently, so they have a limit of their own. Otherwise
+/// they would crowd out the other prefixes.
 const MOST_EXACT: usize = 20;
 const OTHER: &str = "other";
 

@@ -4,8 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{Header, LockKey, LockKeyPart, PartWriter};
 
-/// The bytes of a key that are built on the stack. Longer keys take more allocations, and a larger
-/// buffer costs every call its initialisation. The value is a guess.
+/// The bytes of a key that are built on the stack.
 const INLINE: usize = 256;
 
 /// Builds a key on the stack, so that only the finished key is allocated.

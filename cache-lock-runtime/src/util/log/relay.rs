@@ -20,11 +20,10 @@ use crate::util::{catch_panic::catch_panic, wait_group::WaitGroup};
 
 /// How long the driver waits for the log in each [`PERIOD`]. Even the shortest lease survives this.
 /// With more, a blocked log delays renewals further. With less, a slow log gets out of order
-/// sooner. Both values are guesses.
+/// sooner.
 const BUDGET: Duration = Duration::from_millis(50);
 const PERIOD: Duration = Duration::from_secs(1);
-/// Further events are dropped while the writer blocks. A larger queue takes more memory, and a
-/// smaller one loses events in a shorter stall. The value is a guess.
+/// Further events are dropped while the writer blocks.
 const CAPACITY: usize = 4096;
 
 type Event = Box<dyn FnOnce() + Send>;
