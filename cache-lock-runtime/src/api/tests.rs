@@ -33,7 +33,7 @@ impl Pair {
         // Until its inbox is open, the rival joins no waiting list, so a release publishes nothing.
         assert!(rival.receives_pushes().await.expect("the server replies"));
 
-        let pair = Self { holder: core.into(), rival, server };
+        let pair = Self { holder: LockManager { core }, rival, server };
         // An inbox that opens ends all retentions. After this hand-off, the holder has handled that
         // event.
         pair.retain(&["first"]);

@@ -8,11 +8,7 @@
 //!
 //! An `exact_key` belongs to no group, since its text follows another program's scheme.
 
-use std::{
-    cmp::Ordering,
-    collections::HashMap,
-    sync::atomic::{self, AtomicBool},
-};
+use std::{cmp::Ordering, collections::HashMap};
 
 use crate::{
     types::key::LockKey,

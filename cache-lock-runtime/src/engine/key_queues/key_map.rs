@@ -46,14 +46,16 @@ pub(crate) struct KeyEntry {
     state: Mutex<EntryState>,
 }
 
+/// A request that is queued or in flight. A shutdown waits for it.
+pub(super) type OpenRequest = (Arc<KeyAcquisition>, Running);
+
 /// The state that an entry's mutex protects.
 pub(super) struct EntryState {
     pub(super) queue: KeyQueue,
     pub(super) timer: Option<TimerId>,
     /// The time of the key's last event.
     pub(super) time: Instant,
-    /// The request that is queued or in flight. A shutdown waits for it.
-    pub(super) request: Option<(Arc<KeyAcquisition>, Running)>,
+    pub(super) request: Option<OpenRequest>,
     pub(super) expected: Expected,
     /// Present while a flight waits for the queue to give the lock back.
     #[cfg(feature = "serde")]

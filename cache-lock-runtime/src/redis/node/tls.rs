@@ -9,10 +9,7 @@ use std::{
         self,
         ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof},
     },
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::Duration,
 };
 

@@ -1,0 +1,63 @@
+//! What a caller requests: the kind of lock, and whether it needs a fencing token.
+
+use crate::{
+    api::body::{self, Guards},
+    types::{
+        error::LockError,
+        kind::{Lane, LockKind, MAX_PERMITS},
+    },
+};
+
+/// The kind of access that a caller requests.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Access {
+    pub(super) lane: Lane,
+    /// The number of permits, or 0 in another lane.
+    pub(super) permits: u16,
+    /// The caller needs a fencing token.
+    pub(super) fenced: bool,
+    /// The guard ends with a body, so the call may be reentrant.
+    pub(super) is_for_body: bool,
+}
+
+impl Access {
+    pub(crate) const FENCED: Self = Self::exclusive(true);
+    pub(crate) const UNFENCED: Self = Self::exclusive(false);
+    pub(crate) const READ: Self = Self { lane: Lane::Read, ..Self::UNFENCED };
+
+    pub(crate) const fn exclusive(fenced: bool) -> Self {
+        Self { lane: Lane::Exclusive, permits: 0, fenced, is_for_body: false }
+    }
+
+    pub(crate) fn permit(permits: usize) -> Result<Self, LockError> {
+        match u16::try_from(permits) {
+            Ok(limit) if (1..=MAX_PERMITS).contains(&permits) => {
+                Ok(Self { lane: Lane::Permit, permits: limit, ..Self::UNFENCED })
+            }
+            _ => Err(LockError::InvalidPermits { permits }),
+        }
+    }
+
+    pub(crate) fn kind(self) -> LockKind {
+        self.lane.kind()
+    }
+
+    pub(crate) const fn for_body(self) -> Self {
+        Self { is_for_body: true, ..self }
+    }
+
+    /// The last step of an acquisition. From here on, `hold_at_least` applies. If it applied
+    /// earlier, a refused or dropped call would keep the lock for a job that has not run.
+    pub(crate) fn begin(self, guards: &impl Guards) -> Result<(), LockError> {
+        // Without this, a shutdown could release the locks of a body that cannot be cancelled, just
+        // before it starts. It comes first, or a shutdown could keep the locks and refuse the body.
+        if self.is_for_body {
+            body::commit(guards)?;
+        }
+
+        for lease in body::leases(guards) {
+            lease.begin();
+        }
+        Ok(())
+    }
+}
