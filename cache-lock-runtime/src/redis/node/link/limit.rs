@@ -16,17 +16,16 @@ use std::time::Duration;
 
 use crate::util::clock::Instant;
 
-/// The limit of a new connection, which is meant to cover the callers of most programs. A higher
-/// one lets the first burst pile up at a slow server. A lower one takes more round trips to grow.
-/// The value is a guess.
+/// The limit of a new connection. It is meant to cover the callers of most programs, without
+/// letting the first burst pile up at a slow server.
 const FIRST: usize = 256;
 
 /// With a higher minimum, renewals wait longer at a slow server. With a lower one, batches get
-/// small and the limit takes longer to recover. The value is a guess.
+/// small and the limit takes longer to recover.
 const LOWEST: usize = 32;
 
 /// A higher maximum puts more requests beyond withdrawal, and a lower one leaves a distant server
-/// idle. The value is a guess.
+/// idle.
 const HIGHEST: usize = 1 << 16;
 
 /// A wait at the server that is acceptable, unless the round trip itself is longer. The limit

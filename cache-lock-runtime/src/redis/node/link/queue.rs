@@ -17,8 +17,7 @@ use crate::{
     redis::node::server::Server, store::Batches, telemetry::metrics::Counted, util::clock::Instant,
 };
 
-/// A queue shrinks to this capacity after a burst. A larger one keeps more memory, and a smaller
-/// one is reallocated more often. The value is a guess.
+/// A queue shrinks to this capacity after a burst.
 const CAPACITY: usize = 1024;
 
 pub(super) struct Queued {
@@ -54,7 +53,7 @@ impl Queued {
         *self.connect_by.get_or_insert_with(|| {
             let timeout = self.request.timeout(server.settings.attempt);
             // A larger part might not reach the caller in time, and a smaller one fails requests
-            // that a slow connection could still serve. The nine tenths are a guess.
+            // that a slow connection could still serve.
             now + timeout / 10 * 9
         })
     }

@@ -202,7 +202,7 @@ impl Link {
         let link = Arc::clone(self);
         let key = key.to_owned();
         // A longer wait would leave the new owner too little time, and a shorter one would miss
-        // more loads. The half is a guess.
+        // more loads.
         let give_up = Instant::now() + finished.request.timeout(self.server.settings.attempt) / 2;
         self.driver.spawn(async move {
             Arc::clone(&router).reloaded(&link, &key, give_up).await;

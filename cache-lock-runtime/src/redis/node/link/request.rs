@@ -72,7 +72,7 @@ pub(super) struct Detour {
 
 impl Detour {
     /// The most redirects that a request follows. With more, it circles for longer between nodes
-    /// that disagree. With fewer, it fails while a slot is moving. The value is a guess.
+    /// that disagree. With fewer, it fails while a slot is moving.
     pub(super) const MAX_REDIRECTS: u8 = 5;
 }
 

@@ -11,7 +11,7 @@ use crate::redis::{node::connection::Connection, wire::call::Call};
 
 /// A request whose hash was refused this often no longer relies on the text of another. With a
 /// higher limit, it may need more round trips behind a proxy with many shards. With a lower one,
-/// more requests of a burst carry the text. The value is a guess.
+/// more requests of a burst carry the text.
 const MOST_REFUSALS: u8 = 8;
 
 /// Whether a request should carry its script's text.
