@@ -1,6 +1,6 @@
 //! What a manager and Redis exchange: scripts, their arguments, and their replies.
 //!
-//! Processes of earlier releases share the records, so their format is frozen: see
+//! Processes of different releases share the records, so their format is frozen: see
 //! `docs/internals/protocol.md#records`.
 
 pub(crate) mod call;

@@ -7,7 +7,6 @@ mod leaks;
 mod liveness;
 mod local;
 mod mixed;
-mod old_release;
 mod retained;
 
 use test_support::RedisServer;

@@ -31,8 +31,8 @@ if type(fencing_token) == 'table' then
 end
 -- Visits each token in a record of shares, or else the one token without its mark.
 for token in holder:gmatch(is_shared and ' ([^= ]+)=' or '[^+]+') do
-  -- Earlier releases ignore `revoked`, but a demand at least stops them from reusing a retained
-  -- lease or admitting another reader.
+  -- `revoked` makes a manager check only the leases that are in use. Without the demand, it would
+  -- give a retained lease to its next caller, although the lock is no longer its own.
   notify('demand', token, KEYS[1], true)
   -- An adopter's token begins with `cl0`, but its manager subscribes to the usual `cl2` channel.
   local manager = token:match('^cl[02](:.+):')

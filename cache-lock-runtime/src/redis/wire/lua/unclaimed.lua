@@ -7,7 +7,7 @@
 -- Uses:    notify() from notify.lua
 -- Defines: UNCLAIMED, is_unclaimed(), reset_list()
 
--- This score is below that of any waiter, and no version of this library gives it to a waiter.
+-- This score is below that of any waiter.
 local UNCLAIMED = '0.5'
 
 -- A score is text on Redis, and a number on Dragonfly.

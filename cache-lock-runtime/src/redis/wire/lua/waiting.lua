@@ -15,10 +15,6 @@ local arrived
 -- A fair request instead sets the token's score to the time of arrival. It does so on every
 -- request, since the oldest waiter may have left.
 --
--- Negative scores are reset to 0. Release 07581bf encodes a lease in a negative score, and its
--- holder gives that lease to the first token without a claim. The token behind would inherit such a
--- score, and get a lease that it never requested.
---
 -- Returns 1, or 0 if the user or the server does not permit waiting, in which case the manager
 -- polls.
 local function join_list(list, token, listed)
@@ -34,18 +30,11 @@ local function join_list(list, token, listed)
     if last.err then
       return 0
     end
-    local highest = last[2] and tonumber(last[2])
-    if highest and highest < 0 then
-      highest = 0
-      redis.pcall('ZADD', list, '0', last[1])
-    end
     -- An empty list starts at 1, which is above the score of an unclaimed grant (unclaimed.lua).
-    local score = highest and highest + 1 or '1'
+    local score = last[2] and tonumber(last[2]) + 1 or '1'
     if type(redis.pcall('ZADD', list, score, token)) == 'table' then
       return 0
     end
-  elseif tonumber(position) < 0 then
-    redis.pcall('ZADD', list, '0', token)
   end
   -- Without an expiry, the list would keep the tokens of dead managers. A longer expiry keeps those
   -- tokens for longer. With a shorter one, live managers could lose their places between two
