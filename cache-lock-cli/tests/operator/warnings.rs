@@ -1,18 +1,16 @@
 //! Input that is accepted although it is probably a mistake.
 
-use test_support::{RedisServer, quorum_url};
+use test_support::RedisServer;
 
 use crate::{cache_lock, json};
 
 #[test]
 fn suspicious_input_is_printed_and_fails_doctor() {
-    let servers = [RedisServer::start(), RedisServer::start()];
-    let (url, quorum) = (servers[0].url(), quorum_url(servers.iter().map(RedisServer::port), "0"));
+    let server = RedisServer::start();
+    let url = server.url();
     for (url, namespace, cause) in [
         (format!("{url}?node=b&node=c"), "", "`redis-quorum://`"),
         (format!("{url}?namespace=shop"), "", "`--namespace`"),
-        (format!("{quorum}&node=127.0.0.1/0"), "", "is not a host name"),
-        (format!("{quorum}&node=127.0.0.1?restart_wait=30s"), "", "is not a host name"),
         (url.clone(), "\"shop\"", "quotes"),
         (url.clone(), "$ENV:locks", "not expanded"),
         (url, ":locks", "empty variable"),
@@ -27,7 +25,7 @@ fn suspicious_input_is_printed_and_fails_doctor() {
         assert!(code == Some(1) && is_reported, "{url} {namespace}: {report:?}");
     }
     assert_eq!(
-        servers[0].cli(&["KEYS", "\"shop\":*"]).lines().count(),
+        server.cli(&["KEYS", "\"shop\":*"]).lines().count(),
         1,
         "the name keeps its meaning"
     );

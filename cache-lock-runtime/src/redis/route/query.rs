@@ -2,8 +2,8 @@
 //!
 //! Other clients read parameters that this one does not. To ignore a request for TLS would send the
 //! password in clear text, and to ignore a database would put the locks where those clients do not
-//! look. So both are refused. They are not honoured either: an earlier release with the same URL
-//! would stay in database 0.
+//! look. So both are refused. They are not honoured, since clients disagree on their names and
+//! values. Only the scheme enables TLS, and only the path selects a database on a host.
 
 use redis::{ConnectionAddr, ConnectionInfo};
 

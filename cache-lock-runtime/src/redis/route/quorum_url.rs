@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::{
     query::Query,
-    url::{self, ONE_NODE, Parsed, QUORUM, SERVER_PORT},
-    url_errors::{unescaped, unreadable},
+    url::{self, Parsed, QUORUM, SERVER_PORT},
+    url_errors::{hidden_mistake, unreadable},
 };
 use crate::{
     redis::node::{address::Address, settings::RedisSettings},
@@ -55,7 +55,7 @@ impl QuorumServers {
             ));
         }
 
-        if let Some(why) = unescaped(written) {
+        if let Some(why) = hidden_mistake(written) {
             return Err(refused(why));
         }
 
@@ -66,8 +66,7 @@ impl QuorumServers {
         for (name, value) in Query::of(url).pairs() {
             match name {
                 "node" => {
-                    let (host, port) =
-                        url::node(value, SERVER_PORT).ok_or_else(|| refused(ONE_NODE))?;
+                    let (host, port) = url::node(written, value, SERVER_PORT)?;
                     addresses.push(first.at(host, port));
                 }
                 "restart_wait" => {

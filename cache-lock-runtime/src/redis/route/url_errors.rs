@@ -2,6 +2,9 @@
 //!
 //! No explanation quotes the URL, since any part of it may be a password.
 
+use redis::RedisError;
+use url::{ParseError, Url};
+
 use crate::types::error::{BackendError, BackendErrorKind};
 
 const SCHEMES: [&str; 13] = [
@@ -22,8 +25,6 @@ const SCHEMES: [&str; 13] = [
 
 /// A byte-order mark, a zero-width space and a word joiner.
 const INVISIBLE: [char; 3] = ['\u{feff}', '\u{200b}', '\u{2060}'];
-
-const SEVERAL_SERVERS: &str = "it lists several servers; in the URL of Sentinel, a cluster or a quorum, name each further one with `node`";
 
 /// The error for an invalid URL. It shows only a known scheme.
 pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
@@ -74,69 +75,71 @@ fn text_before_scheme(scheme: &str) -> Option<&'static str> {
     (!scheme.chars().all(is_of_scheme)).then_some(why)
 }
 
-/// Finds out what redis-rs reports only as "did not parse".
-pub(super) fn syntax_error(url: &str) -> &'static str {
-    let Some((scheme, rest)) = url.split_once("://") else {
-        return match url {
-            "" => "it is empty",
-            _ if url.starts_with(['$', '%', '{']) => "it looks like an unexpanded variable",
-            _ => "it does not begin with a scheme",
-        };
-    };
-    if !SCHEMES.contains(&scheme) {
-        return "its scheme is not supported";
-    }
-    if scheme.ends_with("unix") {
-        return "a socket's URL has only a path and a query, as in `unix:///path?pass=PASSWORD`";
-    }
+/// Words the parser's error, with the usual remedy for it.
+pub(super) fn syntax_error(url: &str, error: ParseError) -> &'static str {
+    let is_socket = url.split_once("://").is_some_and(|(scheme, _)| scheme.ends_with("unix"));
 
-    let login_and_address = rest.split(['/', '?']).next().unwrap_or_default();
-    let address = login_and_address.rsplit('@').next().unwrap_or_default();
-    if address.contains(',') {
-        return SEVERAL_SERVERS;
-    }
-
-    address_error(address)
-}
-
-fn address_error(address: &str) -> &'static str {
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if !port.contains(']') => (host, port),
-        _ => (address, ""),
-    };
-
-    if address.contains(|c: char| c.is_whitespace() || INVISIBLE.contains(&c)) {
-        "its address has a space or an invisible character"
-    } else if address.contains(['$', '{', '<']) {
-        "its address has an unexpanded variable or a placeholder"
-    } else if host.contains(':') && !host.starts_with('[') {
-        "its address has several colons; an IPv6 address needs brackets, and a password needs an `@` after it"
-    } else if !port.is_empty() && port.parse::<u16>().is_err() {
-        "its port is not a number up to 65535, or a password lacks its `@`"
-    } else if host.is_empty() {
-        "it has no host"
-    } else {
-        "its host is not a valid name or address"
+    match error {
+        ParseError::RelativeUrlWithoutBase => NO_SCHEME,
+        // Any other error is about the address, which a socket does not have.
+        _ if is_socket => {
+            "a socket's URL has only a path and a query, as in `unix:///path?pass=PASSWORD`"
+        }
+        ParseError::EmptyHost => {
+            "it has no host, a password lacks the `@` after it, or an IPv6 address lacks its brackets"
+        }
+        ParseError::InvalidPort => {
+            "its port is not a number up to 65535, a password lacks the `@` after it, or an IPv6 address lacks its brackets"
+        }
+        ParseError::InvalidIpv6Address => {
+            "its host is not a valid IPv6 address in brackets, such as `[::1]`"
+        }
+        ParseError::InvalidDomainCharacter => {
+            "its host has a space or another invalid character, such as the `<` of a placeholder"
+        }
+        _ => "its host is not a valid name or address",
     }
 }
 
-/// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as
-/// another part of the URL, and shown.
-pub(super) fn unescaped(url: &str) -> Option<&'static str> {
-    // Neither character belongs in a host or a port.
-    let address = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let host = address.split(['/', '?']).next().unwrap_or_default();
-    let host = if url.contains("://") && url.contains('@') {
-        host.rsplit_once('@').map_or("", |(_, host)| host)
-    } else {
-        host
-    };
-    if host.contains(',') && address.contains('=') {
-        return Some(if host.contains('=') {
-            "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`"
-        } else {
-            SEVERAL_SERVERS
-        });
+const NO_SCHEME: &str = "it does not begin with a scheme";
+
+/// Says why a well-formed URL is not one of Redis.
+pub(super) fn scheme_error(url: &Url) -> Option<&'static str> {
+    // The parser takes the host of `localhost:6379` for a scheme.
+    if url.cannot_be_a_base() {
+        return Some(NO_SCHEME);
+    }
+
+    (!SCHEMES.contains(&url.scheme())).then_some("its scheme is not supported")
+}
+
+/// Says why redis-rs has refused a well-formed URL.
+pub(super) fn setting_error(error: &RedisError) -> String {
+    // The text after the dash is the error's kind, and may quote a part of the URL.
+    let text = error.to_string();
+    let why = text.split("- ").next().unwrap_or_default();
+
+    if why.contains("UTF-8") {
+        return "a `%` in a user or password is written `%25`".to_owned();
+    }
+    why.trim_end().to_owned()
+}
+
+/// Finds a mistake whose cause the parser cannot know. It would accept the URL, or blame another
+/// part of it.
+pub(super) fn hidden_mistake(url: &str) -> Option<&'static str> {
+    if url.is_empty() {
+        return Some("it is empty");
+    }
+    if url.starts_with(['$', '%', '{']) {
+        return Some("it looks like an unexpanded variable");
+    }
+
+    let address = written_address(url);
+    if address.contains(',') && address.contains('=') {
+        return Some(
+            "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`",
+        );
     }
 
     let quotes = ['"', '\''];
@@ -144,6 +147,30 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
         return Some("it has a quote that does not enclose all of it");
     }
 
+    if let Some(why) = unescaped(url) {
+        return Some(why);
+    }
+
+    address.contains(',').then_some(
+        "it lists several servers; in the URL of Sentinel, a cluster or a quorum, name each further one with `node`",
+    )
+}
+
+/// The text in the place of the host and port. It is empty if that text may be part of a password.
+fn written_address(url: &str) -> &str {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+
+    if url.contains("://") && url.contains('@') {
+        authority.rsplit_once('@').map_or("", |(_, address)| address)
+    } else {
+        authority
+    }
+}
+
+/// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as
+/// another part of the URL, and shown.
+fn unescaped(url: &str) -> Option<&'static str> {
     if let Some((before, after)) = url.split_once('#') {
         let is_in_secret = after.contains('@') || before.to_ascii_lowercase().contains("pass");
         return Some(if is_in_secret {
@@ -203,7 +230,9 @@ mod tests {
             ("redis://ann:hunter2", "its port"),
             ("redis://[::1]:hunter2", "its port"),
             ("redis-cluster://example.org:hunter2", "its port"),
-            ("redis://hunter2:${PORT}", "unexpanded variable"),
+            ("redis://hunter2:${PORT}", "its port"),
+            ("redis://:hunter2@<host>:<port>", "placeholder"),
+            ("redis://hunter2,other", "several servers"),
             ("redis://hunter2:6379,other:6379", "several servers"),
             ("redis://hunter2:6379,redis://other:6379", "several servers"),
             ("redis-sentinel://:hunter2@a:1,b:2?sentinelServiceName=main", "several servers"),
@@ -214,8 +243,12 @@ mod tests {
             ("REDIS_URL:redis://hunter2", "before its scheme"),
             ("unix://:hunter2@/run/redis.sock", "`unix:///path?pass="),
             ("redis://:hunter2@::1", "brackets"),
+            ("redis://:hunter2@fe80::1", "brackets"),
             ("redis://:hunter2@[::1", "its host"),
+            ("redis://:hunter2%FF@example.org", "`%25`"),
+            ("redis://example.org?protocol=hunter2", "protocol"),
             ("redis://:hunter2@", "no host"),
+            ("redis://:hunter2", "lacks the `@`"),
             ("redis://example.org -a hunter2", "a space"),
         ] {
             let error = refusal(url).unwrap_or_else(|| panic!("{url} is accepted"));

@@ -136,6 +136,8 @@ async fn mistakes_in_the_url_are_explained_without_the_password() {
     for (query, advice) in [
         ("", "at least two servers"),
         ("?node=b,c", "one `host:port`"),
+        ("?node=b/0", "one `host:port`"),
+        ("?node=b?restart_wait=30s", "one `host:port`"),
         ("?node=b&restart_wait=10", "with a unit"),
         ("?node=b&restart_wait=1ms", "from 100ms to 24h"),
         ("?node=b&restart_wait=1s&restart_wait=2s", "set twice"),
