@@ -1,0 +1,135 @@
+//! The probe: the requests with which a new connection finds out what its server allows.
+
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use redis::{Cmd, RedisError, Value, cmd};
+use tokio::time::timeout;
+
+use super::Capabilities;
+use crate::{
+    redis::node::{
+        connection::Connection,
+        failure::{self, describe, is_over},
+    },
+    types::error::BackendErrorKind,
+};
+
+/// The key that the probe and a ping name if the server refuses scripts without keys. It is never
+/// written.
+pub(in crate::redis::node) const PROBE_KEY: &str = "cache-lock:probe";
+
+/// Changes nothing. Returns why TIME, PUBSUB NUMSUB and GET are refused, or an empty string for
+/// each. The last value is the eviction policy, unless it is unknown or memory is unlimited.
+const PROBE: &str = "local time, count = redis.pcall('TIME'), redis.pcall('PUBSUB', 'NUMSUB', ARGV[1]) \
+                     local get = redis.pcall('GET', KEYS[1] or ARGV[1]) \
+                     local _, info = pcall(redis.pcall, 'INFO', 'memory') \
+                     local policy = type(info) == 'string' and not string.find(info, 'maxmemory:0%s') \
+                       and string.match(info, 'maxmemory_policy:(%S+)') \
+                     return {time.err or '', count.err or '', type(get) == 'table' and get.err or '', policy or ''}";
+
+/// How long the probe waits for a shard behind a proxy. With more, a silent shard keeps a new
+/// manager from the other shards for longer. With less, the eviction policy of a distant shard goes
+/// unreported. The value is a guess.
+const SHARD_TIMEOUT: Duration = Duration::from_millis(200);
+
+impl Capabilities {
+    /// Finds out what scripts may do, and whether the server is a cluster. Returns the server's
+    /// refusal to publish on `channel`, if any.
+    ///
+    /// The script names no key at first, since an ACL may forbid any key and a node may not have
+    /// its slot. A server that requires one costs a second round trip.
+    pub(in crate::redis::node) async fn probe(
+        &self,
+        connection: &mut Connection,
+        channel: &str,
+        server: &str,
+    ) -> Result<Option<RedisError>, RedisError> {
+        let runs_script = !self.closed_at_probe.swap(false, Relaxed);
+        // Under RESP3 the handshake has shown the mode, and a plain HELLO would switch Dragonfly to
+        // RESP2.
+        let says_hello =
+            runs_script && self.sharding.speaks_resp2() && !self.sharding.has_refused_hello();
+
+        connection.send(cmd("PUBLISH").arg(channel).arg("open"));
+        if runs_script {
+            connection.send(&probe_script(&[], channel));
+        }
+        if says_hello {
+            connection.send(&cmd("HELLO"));
+        }
+
+        let mut reply = async || match connection.reply().await {
+            Err(error) if is_over(&error) => {
+                self.closed_at_probe.store(runs_script, Relaxed);
+                self.needs_key.fetch_or(runs_script, Relaxed);
+                Err(error)
+            }
+            reply => Ok(reply),
+        };
+        let refusal = failure::refusal(reply().await?)?;
+        let probed = if runs_script { Some(reply().await?) } else { None };
+        if says_hello {
+            let hello = reply().await?;
+            if let Ok(hello) = hello {
+                self.note_hello(&hello);
+            }
+        }
+
+        let Some(mut probed) = probed else { return Ok(refusal) };
+        let needs_key = probed.as_ref().is_err_and(may_want_key);
+        self.needs_key.store(needs_key, Relaxed);
+        if needs_key {
+            probed = match connection.request(&probe_script(&[PROBE_KEY], channel)).await {
+                Err(error) if is_over(&error) => {
+                    self.closed_at_probe.store(true, Relaxed);
+                    return Err(error);
+                }
+                reply => reply,
+            };
+        }
+
+        match probed {
+            Ok(Value::Array(values)) => {
+                self.note_rights(&values, server);
+                self.warn_of_eviction(&values, server);
+            }
+            Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
+            // Another error, such as BUSY, says nothing about rights.
+            _ => {}
+        }
+
+        Ok(refusal)
+    }
+
+    /// Looks for eviction once behind a proxy that only passes commands with a key, as twemproxy
+    /// does. Returns false if the connection has become unusable.
+    pub(in crate::redis::node) async fn probe_shard(
+        &self,
+        connection: &mut Connection,
+        server: &str,
+    ) -> bool {
+        if self.has_probed_shard.swap(true, Relaxed) {
+            return true;
+        }
+
+        let script = probe_script(&[PROBE_KEY], PROBE_KEY);
+        let Ok(reply) = timeout(SHARD_TIMEOUT, connection.request(&script)).await else {
+            return false;
+        };
+
+        if let Ok(Value::Array(values)) = &reply {
+            self.warn_of_eviction(values, server);
+        }
+        !reply.as_ref().is_err_and(is_over)
+    }
+}
+
+fn probe_script(keys: &[&str], channel: &str) -> Cmd {
+    cmd("EVAL").arg(PROBE).arg(keys.len()).arg(keys).arg(channel).take()
+}
+
+/// Servers word the error for a missing key differently, so any error without another known meaning
+/// counts.
+fn may_want_key(error: &RedisError) -> bool {
+    describe(error.clone()).kind() == BackendErrorKind::Server
+}
