@@ -29,7 +29,7 @@ const LEADER: i64 = 2;
 
 /// More bytes of results than this are sent as a long transfer. With a higher limit, an ordinary
 /// request may not finish within an attempt. With a lower one, more groups need an extra round
-/// trip. The value is a guess.
+/// trip.
 const LARGE: usize = 256 * 1024;
 
 /// The remaining lifetime, the outcomes, and whether they were left out for their size.

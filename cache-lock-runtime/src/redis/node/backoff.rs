@@ -32,23 +32,21 @@ impl Doubling {
 }
 
 /// The upper bound of the first pause between connection attempts. A longer one delays callers
-/// after a brief fault. With a shorter one, many managers reconnect at the same moment. The value
-/// is a guess.
+/// after a brief fault. With a shorter one, many managers reconnect at the same moment.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
 /// The upper bound of any pause. With a longer one, a server that has recovered is found later. A
-/// shorter one puts more load on a server that is struggling. The value is a guess.
+/// shorter one puts more load on a server that is struggling.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The bound while nothing accepts connections. With a longer one, holders learn of their loss
 /// later after a restart, and callers resume later, as the cost row `lone-fenced` shows for an
-/// outage. A shorter one means more attempts, though none that loads a server. The value is a
-/// guess.
+/// outage. A shorter one means more attempts, though none that loads a server.
 const LONGEST_PAUSE_IF_UNREACHABLE: Duration = Duration::from_millis(50);
 
 /// After this time without a failure, the pauses start short again. If it were below
 /// `LONGEST_PAUSE`, they would restart during an outage. If it is longer, a new fault inherits the
-/// long pauses of the last one. The value is a guess.
+/// long pauses of the last one.
 const RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// Exponential backoff with full jitter (M. Brooker, *Exponential Backoff And Jitter*, 2015).

@@ -17,8 +17,7 @@ use super::{
     socket::{Socket, Transport},
 };
 
-/// The write buffer shrinks to this size after a burst. A larger one keeps more memory, and a
-/// smaller one is reallocated more often. The value is a guess.
+/// The write buffer shrinks to this size after a burst.
 const BUFFER: usize = 64 * 1024;
 
 pub(crate) struct Connection {

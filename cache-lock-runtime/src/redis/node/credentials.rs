@@ -40,7 +40,7 @@ impl Credentials {
     }
 
     /// How long until a connection needs new credentials. A later renewal leaves less time for
-    /// retries, and an earlier one calls the provider more often. The three quarters are a guess.
+    /// retries, and an earlier one calls the provider more often.
     pub(super) fn renewal(&self) -> Option<Duration> {
         self.lifetime.map(|lifetime| lifetime / 4 * 3)
     }

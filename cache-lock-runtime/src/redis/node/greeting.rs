@@ -21,19 +21,18 @@ use crate::{
 
 /// How long a server may take to send its reason for closing a connection, on top of the network
 /// delay. With less, the error may lack that reason. A server that has recovered sends nothing, so
-/// with more, its clients reconnect later. The value is a guess.
+/// with more, its clients reconnect later.
 const GREETING: Duration = Duration::from_millis(50);
 
 /// The network delay is estimated as this multiple of the time that it took to connect. It has the
-/// same trade-off as `GREETING`. The value is a guess.
+/// same trade-off as `GREETING`.
 const DELAY_FACTOR: u32 = 3;
 
 /// How long the connection that reads the reason may take to open. With less, a distant server's
-/// reason is missed. With more, a silent server delays the next attempt. The value is a guess.
+/// reason is missed. With more, a silent server delays the next attempt.
 const CONNECTING: Duration = Duration::from_millis(200);
 
-/// The longest reason that is read. A lower limit may cut it off, and a higher one lets a peer make
-/// the error long. The value is a guess.
+/// The longest reason that is read, so that a peer cannot make the error long.
 const MAX_REASON_BYTES: u64 = 1024;
 
 /// Explains why a connection could not be opened.

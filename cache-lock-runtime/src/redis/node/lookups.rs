@@ -23,11 +23,11 @@ const SHORTEST_USE: Duration = Duration::from_millis(300);
 
 /// Addresses serve for as long as their lookup took, up to this time. If it is shorter, the result
 /// of a slow lookup may expire in the pause between two attempts. If it is longer, an old primary's
-/// address is used for longer. The value is a guess.
+/// address is used for longer.
 const LONGEST_USE: Duration = Duration::from_secs(2);
 
 /// The most lookups of one host at once. A second one helps if the first one's packet was lost, but
-/// each of them blocks a thread. The value is a guess.
+/// each of them blocks a thread.
 const AT_ONCE: usize = 2;
 
 /// Clones share their lookups.

@@ -12,11 +12,11 @@ use crate::{types::error::BackendError, util::log, util::warn_once::WarnOnce};
 
 /// A provider may return credentials that have already expired, and is then called at this
 /// interval. A shorter one floods the provider, and a longer one lets short-lived credentials
-/// expire. The value is a guess.
+/// expire.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// With a longer pause, the credentials may expire before the retry. A shorter one puts more load
-/// on a provider that is failing. The value is a guess.
+/// on a provider that is failing.
 const LONGEST_PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub(super) struct Renewal {

@@ -193,7 +193,7 @@ impl Confirmer {
     async fn confirm(&mut self, leases: &Leases) -> Confirmed {
         // The old connection stays if the server does not accept a new one soon. A longer wait
         // would leave the confirmation too little time, and a shorter one keeps more dead
-        // connections. The half is a guess.
+        // connections.
         let is_suspect = self.is_suspect.swap(false, Relaxed) && self.open.is_some();
         if is_suspect
             && let Ok(Ok(new)) =

@@ -35,7 +35,7 @@ use crate::{
 
 /// After this many connections in a row were closed without a reply, the next one sends no `HELLO`.
 /// With fewer, a restarting server is mistaken for a proxy that closes at `HELLO`. With more, each
-/// connection to such a proxy takes longer. The value is a guess.
+/// connection to such a proxy takes longer.
 const CLOSED_AT_HELLO: u32 = 2;
 
 /// Knows which server is the primary.

@@ -11,7 +11,7 @@ use super::tls_config::TlsConfig;
 /// longer.
 ///
 /// With more, take-backs are repeated for longer. With fewer, a shorter stall ends a connection
-/// that could have served as a stopgap. The value is a guess.
+/// that could have served as a stopgap.
 const ATTEMPTS_IN_FLIGHT: u32 = 10;
 
 #[derive(Clone, Debug)]
@@ -56,11 +56,11 @@ impl Default for RedisSettings {
     fn default() -> Self {
         Self {
             // With longer timeouts, a dead connection is noticed later. With shorter ones, a slow
-            // server counts as dead. Both values are guesses.
+            // server counts as dead.
             attempt: Duration::from_secs(1),
             connect_timeout: Duration::from_secs(5),
             // With longer periods, an idle manager notices a dead inbox or a changed cluster later.
-            // Shorter ones send more requests. Both values are guesses.
+            // Shorter ones send more requests.
             keepalive: Duration::from_secs(10),
             cluster_refresh: Duration::from_secs(30),
             client_name: None,
@@ -72,7 +72,7 @@ impl Default for RedisSettings {
             replicas: 0,
             restart_wait: None,
             // A longer lifetime takes more of the server's memory, and a shorter one tolerates a
-            // smaller step back of its clock. The value is a guess.
+            // smaller step back of its clock.
             fence_lifetime: Duration::from_secs(24 * 3600),
         }
     }

@@ -156,7 +156,7 @@ async fn connect_tcp(
     }
 
     // A second lookup after half an attempt can still serve the same request. An earlier one would
-    // add queries to a slow name server. The half is a guess.
+    // add queries to a slow name server.
     let addresses = lookups.resolve(host, port, settings.attempt / 2).await?.into_iter();
     let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
     if attempts.is_empty() {

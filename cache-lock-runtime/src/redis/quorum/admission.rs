@@ -112,7 +112,7 @@ impl Register {
 
     /// The estimate falls at once and rises slowly, since most long round trips come from a busy
     /// machine. A faster rise would lengthen yields and pauses under load, and a slower one would
-    /// lag behind a longer route. The 64th is a guess.
+    /// lag behind a longer route.
     pub(super) fn note_reply(&self, server: usize, sent_at: Instant) {
         let now = Instant::now();
         let server = &mut self.servers.lock()[server];

@@ -21,25 +21,24 @@ use crate::{
 
 /// How many attempts may run at once. With many more, a burst starves the renewals and cannot be
 /// withdrawn, and the test `shutdown_withdraws_the_backlog_of_parked_callers` fails. With fewer, a
-/// distant quorum grants fewer locks a second. The value is a guess.
+/// distant quorum grants fewer locks a second.
 const LIMIT: usize = 512;
 
 /// How many attempts may be waiting for their first poll. With more, a driver that is short of CPU
 /// has a longer queue of tasks, which delays each renewal and reply. With fewer, a burst starts
-/// more slowly. The value is a guess.
+/// more slowly.
 const STARTING: usize = 16;
 
 /// An acquisition, and its share of the gauge of queued requests.
 type Queued = (Arc<dyn Acquisition>, Counted);
 
 /// This many polls may always run at once. With more, waiters take capacity from the callers of
-/// free keys. With fewer, a manager that waits for many keys notices a release later. The value is
-/// a guess.
+/// free keys. With fewer, a manager that waits for many keys notices a release later.
 const MIN_POLLS: usize = 8;
 
 /// One more poll may run for each such interval in a round trip, up to half of `LIMIT`. That adds
 /// about 4,000 polls a second, up to a round trip of about 60 ms. The trade-off is the same as for
-/// `MIN_POLLS`. The value is a guess.
+/// `MIN_POLLS`.
 const POLL_SPACING: Duration = Duration::from_micros(250);
 
 #[derive(Default)]
@@ -88,7 +87,7 @@ impl Backlog {
     fn next_caller(&mut self, now: Instant) -> Option<Queued> {
         let Queues { timely, late, .. } = &mut self.queues;
         // A larger margin puts back callers that would have succeeded, and a smaller one wastes
-        // attempts on callers that time out. The factor is a guess.
+        // attempts on callers that time out.
         let margin = self.attempt_takes * 2;
 
         // By now it has been withdrawn, or a later caller of its key has inherited it.
@@ -119,8 +118,7 @@ impl Backlog {
     }
 
     fn note_attempt(&mut self, took: Duration) {
-        // A slower average follows an overload late, and a faster one follows each outlier. The
-        // weight is a guess.
+        // A slower average follows an overload late, and a faster one follows each outlier.
         self.attempt_takes = (self.attempt_takes * 15 + took) / 16;
     }
 }

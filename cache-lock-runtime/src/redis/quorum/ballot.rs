@@ -18,8 +18,7 @@ use crate::{
     util::mutex::Mutex,
 };
 
-/// The map shrinks to this capacity after a burst. A larger one keeps more memory, and a smaller
-/// one is reallocated more often. The value is a guess.
+/// The map shrinks to this capacity after a burst.
 const CAPACITY: usize = 1024;
 
 /// One seat for each server, in their order.

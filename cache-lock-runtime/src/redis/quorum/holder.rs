@@ -21,13 +21,11 @@ use crate::{
 };
 
 /// The time for a repair that is already on its way, beyond two round trips. With less, the repair
-/// may restore a record after the last round. With more, a forced release takes longer. The value
-/// is a guess.
+/// may restore a record after the last round. With more, a forced release takes longer.
 const REPAIR: Duration = Duration::from_millis(50);
 
 /// A forced release fails if the holder still restores its record after this many rounds. With
-/// fewer, it fails more often against a holder that renews often. With more, it fails later. The
-/// value is a guess.
+/// fewer, it fails more often against a holder that renews often. With more, it fails later.
 const ROUNDS: usize = 5;
 
 impl Quorum {

@@ -29,7 +29,7 @@ use crate::{
 /// A server that has owed a reply for this long, beyond two of its round trips, gets no further
 /// vote while a majority responds. With more, its backlog grows, as the test
 /// `stopped_server_builds_no_backlog_and_is_used_again` shows. With less, jitter drops healthy
-/// servers. The value is a guess.
+/// servers.
 pub(super) const STALLED: Duration = Duration::from_millis(100);
 
 /// One item for each server, or for some of them.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::util::{clock::Instant, log};
 
 /// A server is reported after it has been silent for this long. With less, a reconnect or a short
-/// stall causes a warning. With more, an operator learns later of an outage. The value is a guess.
+/// stall causes a warning. With more, an operator learns later of an outage.
 const REPORTED_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]

@@ -44,7 +44,7 @@ impl Quorum {
         let mut replies: FuturesUnordered<_> = (0..members.len()).map(extend).collect();
 
         // A silent server must leave time for the next renewal, which counts the repaired records.
-        // A shorter wait would miss more slow servers. The half is a guess.
+        // A shorter wait would miss more slow servers.
         let halfway = now + (give_up - now) / 2;
 
         let mut counts = vec![Count::default(); leases.len()];

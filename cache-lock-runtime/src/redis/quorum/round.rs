@@ -28,7 +28,7 @@ use crate::{
 
 /// Once a majority has replied without a decision, the other servers have this long beyond two of
 /// their round trips. With more, a hanging server delays each such round. With less, a vote that
-/// would have decided the round is missed. The value is a guess.
+/// would have decided the round is missed.
 pub(super) const STRAGGLERS: Duration = Duration::from_millis(50);
 
 pub(super) struct Round<'a> {
@@ -136,7 +136,7 @@ impl Quorum {
     pub(super) fn deadlines(&self, request: &AcquireRequest, now: Instant) -> (Instant, Instant) {
         let timeout = attempt(self.settings.attempt, request.expire);
         // Later deadlines leave too little time for the other servers and for the error. Earlier
-        // ones give up on servers that are only slow. The quarter and the tenth are guesses.
+        // ones give up on servers that are only slow.
         let fall_back = now + STALLED.min(timeout / 4);
         let give_up = now + (timeout - timeout / 10);
         (fall_back, give_up)

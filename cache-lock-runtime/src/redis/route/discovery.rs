@@ -27,7 +27,7 @@ use crate::{
 
 /// The next node is tried as well if there is no reply for this long. With more, a silent node
 /// delays the map for longer. With less, a distant cluster gets needless connections, and slow
-/// nodes miss the vote. The value is a guess.
+/// nodes miss the vote.
 pub(super) const STAGGER: Duration = Duration::from_millis(150);
 
 /// The most nodes that vote on the map. Three is the smallest number that outvotes one node with an
@@ -198,7 +198,7 @@ impl Voters {
                     }
 
                     // This leaves time to try one more node if a voter is silent. A longer wait
-                    // would delay the map. The factor is a guess.
+                    // would delay the map.
                     deadline.get_or_insert(Instant::now() + STAGGER * 2);
                     // A third node is needed only if two disagree.
                     if round.in_flight() + votes >= MAJORITY {

@@ -52,15 +52,14 @@ use crate::{
 
 /// The time between two polls of a sentinel, whose notification may be lost. With more, a manager
 /// may then use an old primary for longer. With less, each manager puts more load on the sentinels.
-/// The value is a guess.
 const POLL: Duration = Duration::from_secs(1);
 
 /// The longest pause before a sentinel is tried again. With more, a sentinel that is back is heard
-/// later. With less, one that is down gets more connection attempts. The value is a guess.
+/// later. With less, one that is down gets more connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A failure or a disagreement is logged after this time. With less, each restart or failover
-/// causes a warning. With more, an operator learns later of a lasting one. The value is a guess.
+/// causes a warning. With more, an operator learns later of a lasting one.
 const TOLERATED: Duration = Duration::from_secs(10);
 
 /// What a sentinel publishes after a failover.
@@ -151,7 +150,7 @@ impl Sentinels {
         current()?;
 
         // With more, silent sentinels delay a new manager for longer. With less, it more often
-        // trusts a minority that has missed a failover. The fifth is a guess.
+        // trusts a minority that has missed a failover.
         let grace = self.settings.connect_timeout / 5;
         let deadline = *self.majority_deadline.get_or_init(|| Instant::now() + grace);
         let settled = async { drop(all.wait_for(|all| is_settled(all)).await) };

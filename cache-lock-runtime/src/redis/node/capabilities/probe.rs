@@ -29,7 +29,7 @@ const PROBE: &str = "local time, count = redis.pcall('TIME'), redis.pcall('PUBSU
 
 /// How long the probe waits for a shard behind a proxy. With more, a silent shard keeps a new
 /// manager from the other shards for longer. With less, the eviction policy of a distant shard goes
-/// unreported. The value is a guess.
+/// unreported.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Capabilities {

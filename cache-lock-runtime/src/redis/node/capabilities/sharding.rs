@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The most leases that one script extends. With more, the server serves no other client for
-/// longer. With fewer, renewals take more requests. The value is a guess.
+/// longer. With fewer, renewals take more requests.
 const BATCH: usize = 256;
 
 #[derive(Default)]

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The pause before a node that has failed is queried again. With more, a node that is back is
-/// found later. With less, a failing node gets more connections. The value is a guess.
+/// found later. With less, a failing node gets more connections.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// As many nodes as can vote. Fewer might not make a majority, and more would only add connection

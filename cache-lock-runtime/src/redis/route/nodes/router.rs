@@ -22,12 +22,11 @@ use crate::{
 
 /// A link that reconnects relies on a URL check that began within this time. If it is longer, the
 /// link may return to a cluster that the URL has left. If it is shorter, more reconnects wait for a
-/// check. The value is a guess.
+/// check.
 const RECENT: Duration = Duration::from_secs(1);
 
 /// How long a link that reconnects waits for a new URL check. With more, a silent seed delays its
-/// callers for longer. With less, the link is more often admitted without the result. The value is
-/// a guess.
+/// callers for longer. With less, the link is more often admitted without the result.
 const URL_CHECK_WAIT: Duration = Duration::from_millis(250);
 
 impl Nodes {

@@ -6,8 +6,8 @@
 
 -- How long a writer's own request bars the record, in milliseconds. A longer bar lets a dead writer
 -- keep new shares out for longer: see the cost row `readers-writer` with a death. A shorter one may
--- expire before the writer's next retry, which lets new shares in. The value is a guess.
--- store/memory/shares.rs has the same constant.
+-- expire before the writer's next retry, which lets new shares in. store/memory/shares.rs has the
+-- same constant.
 local BAR = 1400
 
 -- Keeps new shares out for `time` milliseconds, so that a writer gets its turn. A waiting writer

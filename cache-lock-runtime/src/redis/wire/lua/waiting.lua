@@ -38,7 +38,7 @@ local function join_list(list, token, listed)
   end
   -- Without an expiry, the list would keep the tokens of dead managers. A longer expiry keeps those
   -- tokens for longer. With a shorter one, live managers could lose their places between two
-  -- retries. The value is a guess.
+  -- retries.
   if type(redis.pcall('PEXPIRE', list, '5000')) == 'table' then
     redis.pcall('ZREM', list, token)
     return 0
