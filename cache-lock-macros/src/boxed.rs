@@ -21,7 +21,7 @@ pub(crate) struct Boxed {
     pub(crate) output: Type,
     /// The statement that async_trait inserts first. It determines the type of `return` and `?`.
     pub(crate) type_hint: Option<Stmt>,
-    /// The statements that run before the acquisition.
+    /// The moves that async_trait inserts next. They run before the acquisition.
     pub(crate) arguments: Vec<MovedArgument>,
     pub(crate) body: Vec<Stmt>,
 }
@@ -46,12 +46,12 @@ pub(crate) fn take(function: &mut ItemFn, args: &Args, errors: &mut Errors) -> O
     let output = output(&function.sig.output)?;
 
     let mut body = std::mem::take(&mut block.block.stmts);
-
-    let is_needed = |name: &Ident| args.uses(name) || marks::is_lock_key(&function.sig, name);
-    unlocked::check_work_before_box(&function.block, is_needed, errors);
-
     let type_hint = preamble::take_type_hint(&mut body);
-    let arguments = preamble::take_moves(&mut body, &function.sig, is_needed, errors);
+    let arguments = preamble::take_moves(&mut body, &function.sig);
+
+    let is_used = |name: &Ident| args.uses(name) || marks::is_lock_key(&function.sig, name);
+    unlocked::check_work_before_box(&function.block, is_used, errors);
+    preamble::check_reused_names(&body, &function.sig, is_used, errors);
 
     Some(Boxed { output, type_hint, arguments, body })
 }

@@ -2,6 +2,7 @@
 
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
+// These repeat the runtime's `ranges.rs`, since a hint must suggest only valid values.
 pub(crate) const EXPIRE_MIN: u64 = 100;
 const EXPIRE_MAX: u64 = 24 * 3_600_000;
 const RETAIN_MAX: u64 = 1_000;
@@ -26,7 +27,8 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
         return Ok(millis);
     }
 
-    // humantime panics if the terms add up to exactly 2^64 seconds.
+    // humantime panics if the terms add up to exactly 2^64 seconds. Unlike a user's program, a macro
+    // always unwinds, so it can catch that.
     let parsed = std::panic::catch_unwind(|| humantime::parse_duration(&trimmed.to_lowercase()));
     match parsed.map_err(|_| too_long(name))? {
         Ok(time) if time.subsec_nanos() % 1_000_000 != 0 => {

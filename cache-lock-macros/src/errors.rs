@@ -8,7 +8,7 @@ use quote::{ToTokens, quote_spanned};
 #[derive(Default)]
 pub(crate) struct Errors {
     errors: Vec<syn::Error>,
-    /// Likely mistakes. An earlier release compiled such code, so they must not become errors.
+    /// Likely mistakes. A macro sees only the spelling, so such code may still be right.
     warnings: Vec<(Span, String)>,
 }
 

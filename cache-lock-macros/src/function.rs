@@ -121,8 +121,7 @@ impl Function {
         let pat = std::mem::replace(&mut *typed.pat, parse_quote!(#name));
         instrument::skip(&mut self.item.attrs, &name, &pat);
 
-        let can_move = !args.has_task() || !types::may_borrow(&typed.ty, &self.item.sig.generics);
-        if matches!(pat, Pat::Wild(_)) && can_move {
+        if matches!(pat, Pat::Wild(_)) {
             let attrs = typed.attrs.clone();
             self.bindings.push(Binding { name, mutability: None, attrs, is_generated: true });
             return;

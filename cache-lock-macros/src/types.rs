@@ -1,9 +1,6 @@
 //! Guesses about a type from its spelling, since a macro cannot resolve names.
 
-use syn::{
-    GenericArgument, Generics, Lifetime, Pat, PathArguments, PathSegment, Type, TypeInfer,
-    visit::{self, Visit},
-};
+use syn::{GenericArgument, Pat, PathArguments, PathSegment, Type, TypeInfer, visit::Visit};
 
 /// A piece of a pattern, and its type.
 pub(crate) struct Part<'a> {
@@ -79,42 +76,6 @@ pub(crate) fn has_placeholder(ty: &Type) -> bool {
     let mut search = Search(false);
     search.visit_type(ty);
     search.0
-}
-
-/// Whether the type may not be `'static`. The generics of the `impl` are not visible, so `Self` and
-/// any single letter count as type parameters.
-pub(crate) fn may_borrow(ty: &Type, generics: &Generics) -> bool {
-    let mut search = BorrowSearch { generics, is_found: false };
-    search.visit_type(ty);
-    search.is_found
-}
-
-struct BorrowSearch<'a> {
-    generics: &'a Generics,
-    is_found: bool,
-}
-
-impl Visit<'_> for BorrowSearch<'_> {
-    fn visit_lifetime(&mut self, lifetime: &Lifetime) {
-        self.is_found |= lifetime.ident != "static";
-    }
-
-    fn visit_type(&mut self, ty: &Type) {
-        self.is_found |= match ty {
-            Type::ImplTrait(_) | Type::Macro(_) => true,
-            Type::Reference(reference) => reference.lifetime.is_none(),
-            _ => false,
-        };
-        visit::visit_type(self, ty);
-    }
-
-    fn visit_path_segment(&mut self, segment: &PathSegment) {
-        let name = &segment.ident;
-        self.is_found |= name == "Self"
-            || name.to_string().len() == 1
-            || self.generics.type_params().any(|param| param.ident == *name);
-        visit::visit_path_segment(self, segment);
-    }
 }
 
 fn is_one_of(ty: &Type, names: &[&str]) -> bool {

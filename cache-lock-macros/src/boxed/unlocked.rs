@@ -32,15 +32,15 @@ const COPIES: &[&str] = &[
 /// the same resource would get different locks.
 pub(super) fn check_work_before_box(
     function: &Block,
-    is_needed: impl Fn(&Ident) -> bool,
+    is_used: impl Fn(&Ident) -> bool,
     errors: &mut Errors,
 ) {
     let Some((_, before)) = function.stmts.split_last() else { return };
     let Some(first) = before.iter().position(|statement| !only_copies(statement)) else { return };
     let work = &before[first];
 
-    let defined = defined_names(work).into_iter().find(|name| is_needed(name));
-    let involved = identifiers(quote!(#(#before)*)).into_iter().find(|name| is_needed(name));
+    let defined = defined_names(work).into_iter().find(|name| is_used(name));
+    let involved = identifiers(quote!(#(#before)*)).into_iter().find(|name| is_used(name));
 
     let advice = match (defined, involved) {
         (Some(name), _) => format!(

@@ -57,22 +57,6 @@ impl Expansion<'_> {
         (parameter, quote_spanned!(site=> async move #body))
     }
 
-    /// Prepares each argument `_` for the move into a task. See `Unnamed` in the runtime.
-    pub(super) fn unnamed_arguments(&self) -> TokenStream {
-        let private = self.private();
-
-        let prepare = |Binding { name, attrs, .. }: &Binding| {
-            let take = Ident::new("cache_lock_take", name.span());
-            quote_spanned! {Span::mixed_site()=>
-                #(#attrs)* let #name = &mut #private::unnamed(#name);
-                #(#attrs)* let #name = #name.#take();
-            }
-        };
-
-        let unnamed = self.function.bindings.iter().filter(|binding| binding.is_generated);
-        unnamed.flat_map(prepare).collect()
-    }
-
     /// Returns a block that runs `first`, takes the arguments, and runs the user's body.
     fn body_block(&self, first: Option<TokenStream>) -> TokenStream {
         let site = Span::mixed_site();

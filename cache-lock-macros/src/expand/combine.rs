@@ -16,7 +16,6 @@ impl Expansion<'_> {
         let Function { type_hint, arguments, returns, .. } = self.function;
 
         let request = self.request();
-        let unnamed = self.unnamed_arguments();
         let grouping = self.grouping();
 
         let function =
@@ -32,7 +31,6 @@ impl Expansion<'_> {
         quote_spanned! {site=>
             #type_hint
             #(#arguments)*
-            #unnamed
             #request
             let grouping = #grouping;
             let call = #private::combine::#function::<#returns, #cache_lock::#kind, _, _, _>(

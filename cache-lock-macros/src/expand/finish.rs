@@ -12,7 +12,6 @@ impl Expansion<'_> {
         let Function { type_hint, arguments, returns, .. } = self.function;
         let private = self.private();
         let guard = self.guard();
-        let unnamed = self.unnamed_arguments();
         let acquire = self.acquire();
         let (pattern, future) = self.body_of_task();
         let lost = self.lost();
@@ -23,7 +22,6 @@ impl Expansion<'_> {
             let #guard;
             let outcome = {
                 #(#arguments)*
-                #unnamed
                 #acquire
                 #private::finish::finish_on_drop::<#returns, _, _, _>(
                     #guard,

@@ -21,7 +21,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Adds up the terms, since humantime panics if their sum is exactly 2^64 seconds.
+/// Adds up the terms, since humantime panics if their sum is exactly 2^64 seconds. Catching
+/// the panic would not help a program with `panic = "abort"`.
 fn overflows(text: &str) -> bool {
     let characters = Vec::from_iter(text.chars());
     let is_of_unit = |c: &char| c.is_ascii_alphabetic() || *c == 'µ';

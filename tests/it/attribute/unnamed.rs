@@ -20,6 +20,11 @@ async fn in_group(
     work(&steps).await
 }
 
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn generic<P: Send + 'static>(_: P, steps: Arc<Barrier>) -> Done {
+    work(&steps).await
+}
+
 async fn work(steps: &Barrier) -> Done {
     steps.wait().await;
     steps.wait().await;
@@ -51,4 +56,9 @@ async fn unnamed_argument_outlives_a_dropped_call() {
 #[tokio::test]
 async fn unnamed_argument_outlives_a_dropped_call_of_a_group() {
     check(|place, steps| in_group(place, steps, vec![()])).await;
+}
+
+#[tokio::test]
+async fn unnamed_generic_argument_outlives_a_dropped_call() {
+    check(generic).await;
 }

@@ -21,22 +21,6 @@ fn returns_early(is_open: bool) -> Pin<Box<dyn Future<Output = Result<u8, LockEr
     Box::pin(async move { Ok(1) })
 }
 
-#[cache_lock(prefix = "stock", key = "{item}")]
-fn key_from_the_body(item: Option<u8>) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
-    Box::pin(async move {
-        let Some(item) = item else { return Ok(0) };
-        Ok(item)
-    })
-}
-
-#[cache_lock(prefix = "stock", key = "{item}")]
-fn shadowed_key(item: u8, other: u8) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
-    Box::pin(async move {
-        let item = other;
-        Ok(item)
-    })
-}
-
 #[cache_lock(prefix = "user", key = "{email}")]
 fn normalised_key(email: String) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
     let email = email.to_lowercase();
@@ -47,14 +31,6 @@ fn normalised_key(email: String) -> Pin<Box<dyn Future<Output = Result<u8, LockE
 fn changed_key(mut email: String) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
     email.make_ascii_lowercase();
     Box::pin(async move { Ok(1) })
-}
-
-#[cache_lock(prefix = "seat", key = "{id}")]
-fn narrowed_key(id: (u8, u8)) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
-    Box::pin(async move {
-        let (_hall, id) = id;
-        Ok(id)
-    })
 }
 
 #[cache_lock(prefix = "stock")]

@@ -1,7 +1,5 @@
 #![deny(deprecated)]
 #![allow(unused)]
-use std::rc::Rc;
-
 use cache_lock::{LockError, cache_lock};
 use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
 
@@ -18,25 +16,6 @@ async fn rest(Job { id, .. }: Job) -> Result<(), LockError> {
 #[cache_lock(prefix = "job", key = "", on_drop = "finish")]
 async fn part((id, _): (u64, OwnedSemaphorePermit)) -> Result<(), LockError> {
     Ok(())
-}
-
-#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
-async fn borrowed(_: SemaphorePermit<'_>) -> Result<(), LockError> {
-    Ok(())
-}
-
-#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
-async fn not_send(_: Rc<Job>) -> Result<(), LockError> {
-    Ok(())
-}
-
-struct Shop<Db>(Db);
-
-impl<Db: Send> Shop<Db> {
-    #[cache_lock(prefix = "job", on_drop = "finish")]
-    async fn generic(_: Db) -> Result<(), LockError> {
-        Ok(())
-    }
 }
 
 #[async_trait::async_trait]

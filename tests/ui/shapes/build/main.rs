@@ -33,10 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut source = String::new();
     for (name, body) in BODIES {
         let tests: String = FORMS.iter().map(|form| test(form, body)).collect();
-
-        // Only a body that shadows the key may get a warning from the attribute.
-        let lint = if name.ends_with("the_key") { "allow" } else { "deny" };
-        source += &format!("#[{lint}(deprecated)] mod {name} {{ {tests} }}\n");
+        source += &format!("#[deny(deprecated)] mod {name} {{ {tests} }}\n");
     }
 
     fs::write(Path::new(&env::var("OUT_DIR")?).join("cases.rs"), source)?;
