@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
-use cache_lock::private::parse_duration;
-
-/// The longest lease that the library grants. No other duration needs to be longer.
-const LONGEST_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
+use cache_lock::private::{MAX_EXPIRE, parse_duration};
 
 /// Parses `500ms`, `1.5s`, `5m` or `1h`. A bare number means seconds, as with flock(1).
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let is_bare = text.chars().all(|c| c.is_ascii_digit() || c == '.');
-    let duration = match parse_duration(text) {
-        Err(error) if is_bare => parse_duration(&format!("{text}s")).map_err(|_| error)?,
-        parsed => parsed?,
+    let duration = match text.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|_| out_of_range())?,
+        Err(_) => parse_duration(text)?,
     };
 
-    if duration > LONGEST_DURATION { Err("the maximum is 24h".to_owned()) } else { Ok(duration) }
+    // No duration needs to be longer than the longest lease.
+    if duration > MAX_EXPIRE { Err(out_of_range()) } else { Ok(duration) }
+}
+
+fn out_of_range() -> String {
+    format!("it must be from 0 to {}h", MAX_EXPIRE.as_secs() / 3600)
 }
 
 #[cfg(test)]
@@ -40,6 +41,27 @@ mod tests {
         }
         for wrong in ["", "s", "-1s", "5M", "25h", "99999999999999999h", "9".repeat(30).as_str()] {
             assert!(read(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn bare_seconds_have_the_spellings_of_flock() {
+        let read = |text| duration(text).map(|duration| duration.as_nanos());
+        for (text, nanoseconds) in [
+            (".007", 7_000_000),
+            ("5.", 5_000_000_000),
+            ("0.3333333333333333", 333_333_333),
+            ("0.1", 100_000_000),
+            ("0", 0),
+        ] {
+            assert_eq!(read(text), Ok(nanoseconds), "{text}");
+        }
+    }
+
+    #[test]
+    fn bare_number_that_is_no_duration_gets_the_range() {
+        for wrong in ["nan", "inf", "-1", "1e400", "86400.001"] {
+            assert_eq!(duration(wrong), Err("it must be from 0 to 24h".to_owned()), "{wrong}");
         }
     }
 }

@@ -48,8 +48,8 @@ impl Server {
         Ok(builder)
     }
 
-    /// The namespace of an enclosing `exec` is not inherited, because the key would then differ
-    /// from that of earlier releases.
+    /// The namespace of an enclosing `exec` is not inherited, because a command would then lock one
+    /// key when it runs alone and another when it is nested.
     fn warn_of_outer_namespace(&self) {
         if let Ok(outer) = std::env::var(OUTER_NAMESPACE)
             && self.namespace == std::env::var("CACHE_LOCK_NAMESPACE").ok()

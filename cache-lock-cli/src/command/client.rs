@@ -7,8 +7,7 @@ use redis::{Cmd, FromRedisValue, Value};
 
 use crate::{error::Error, server::Server};
 
-/// Generous, because a script may read the records of hundreds of locks on a busy server. A longer
-/// timeout reports a silent server later. The value is a guess.
+/// Generous, because a script may read the records of hundreds of locks on a busy server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the store given on the command line. A quorum need not have a majority now.

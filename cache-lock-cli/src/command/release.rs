@@ -29,10 +29,6 @@ Exit codes:
   69  the server cannot be reached, or refuses the request
   74  the lock was taken away, but the output cannot be written";
 
-/// The quorum of an earlier release does not mark its records, so they look like those of a manager
-/// without notifications.
-const MAY_BE_A_VOTE: &str = "If this server belongs to a quorum, the holder restores its lock; use the quorum's URL instead.\n";
-
 /// The exit code if no lock was released.
 const UNCHANGED: u8 = 1;
 
@@ -92,19 +88,13 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
         return Ok(unchanged(server, options, "has a new holder, and was not released"));
     };
     let fencing_token = fencing_token.as_i64();
-    let may_be_a_vote =
-        locks.restart_wait().is_none() && !lease.kept && lease.token.starts_with(b"cl0:");
 
     let text = if server.json {
         let holder = lease.holder.as_ref();
         json(&Outcome { key: &options.key, released: true, holder, fence: Some(fencing_token) })
     } else {
-        format!(
-            "{name} was taken away from {}.\n{}{}",
-            lease.held_by(),
-            consequence(&lease, fencing_token),
-            if may_be_a_vote { MAY_BE_A_VOTE } else { "" }
-        )
+        let consequence = consequence(&lease, fencing_token);
+        format!("{name} was taken away from {}.\n{consequence}", lease.held_by())
     };
     Ok(Output::new(text, SUCCESS))
 }

@@ -64,6 +64,26 @@ fn usage_errors_are_json_too() {
 }
 
 #[test]
+fn wait_takes_bare_seconds_as_flock_does() {
+    let server = RedisServer::start();
+    server.cli(&["SET", "job", "another holder", "EX", "3600"]);
+
+    for (seconds, code) in [
+        (".007", 75),
+        ("1.", 75),
+        ("0.3333333333333333", 75),
+        ("nan", 64),
+        ("inf", 64),
+        ("-1", 64),
+        ("1e400", 64),
+    ] {
+        let wait = format!("--wait={seconds}");
+        let output = cache_lock(&server.url(), &["exec", &wait, "job", "--", "true"]);
+        assert_eq!(output.code, Some(code), "{seconds}: {output:?}");
+    }
+}
+
+#[test]
 fn slow_commands_are_found_whatever_follows_their_arguments() {
     let server = RedisServer::start();
     for rest in ["", ", 'address', 'name', 7"] {

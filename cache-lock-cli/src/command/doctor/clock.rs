@@ -10,12 +10,10 @@ use crate::{
     error::Error,
 };
 
-/// The number of round trips. The shortest one gives the best estimate of the clock offset, but
-/// each one makes the check slower. The value is a guess.
+/// The number of round trips. The shortest one gives the best estimate of the clock offset.
 const TRIPS: usize = 5;
 /// Fencing tokens keep rising after a failover if the clocks differ by less than the failover
-/// takes. A larger limit could miss such a difference, and a smaller one reports harmless ones. The
-/// value is a guess.
+/// takes. A larger limit could miss such a difference, and a smaller one reports harmless ones.
 const APART: Duration = Duration::from_secs(1);
 
 /// In seconds. This is the length of the shortest lease.

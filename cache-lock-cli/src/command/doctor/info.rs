@@ -11,14 +11,12 @@ use crate::{
 
 /// The first version whose `SET` accepts `NX` and `GET` together, which the scripts need.
 const OLDEST: (u32, u32) = (6, 2);
-/// The fraction of a limit at which usage is reported as near that limit. A higher one leaves less
-/// time to react, and a lower one warns of healthy servers. The value is a guess.
+/// The fraction of a limit at which usage is reported as near that limit.
 const NEARLY_FULL: f64 = 0.9;
 /// The seconds that a replica may be silent. This is the default of `min-replicas-max-lag`.
 const MAX_LAG_SECONDS: u64 = 10;
 /// The bytes that a replica may lag behind. A grant takes about 300. A higher limit hides more
-/// locks that a failover would lose, and a lower one warns of a busy but healthy replica. The value
-/// is a guess.
+/// locks that a failover would lose, and a lower one warns of a busy but healthy replica.
 const MAX_LAG_BYTES: u64 = 1 << 20;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {

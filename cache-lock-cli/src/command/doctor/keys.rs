@@ -13,8 +13,7 @@ use crate::command::{
 const NAMED: usize = 3;
 /// The size of a fence on a 64-bit server, without its name.
 const FENCE_BYTES: u64 = 105;
-/// The share of `maxmemory` from which fences are reported. A higher one leaves less time before
-/// the server is full, and a lower one warns of servers that have room. The value is a guess.
+/// The share of `maxmemory` from which fences are reported.
 const LARGE_SHARE: f64 = 0.25;
 
 pub(super) async fn check(

@@ -15,14 +15,13 @@ use crate::{
 };
 
 /// In microseconds. A lock request times out after one second, so a higher limit warns only when
-/// requests nearly fail. A lower one reports commands that do no harm. The value is a guess.
+/// requests nearly fail. A lower one reports commands that do no harm.
 const SLOW: u64 = 100_000;
 /// How many entries of the slow log are read. The server keeps 128 by default.
 const LAST: &str = "128";
 const DAY: Duration = Duration::from_secs(86_400);
 /// The longest acceptable time that a script may run before it can be killed, in milliseconds. A
 /// lower limit would come near the server's default of 5 s, and a higher one accepts longer stalls.
-/// The value is a guess.
 const BUSY: u64 = 10_000;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {

@@ -12,8 +12,7 @@ const CLOCK: ClockId = ClockId::Boottime;
 const CLOCK: ClockId = ClockId::Monotonic;
 
 /// The time that a busy machine gets to wake the watchdog and to deliver KILL. With less, the
-/// command may outlive its lease. With more, it has less time to end after TERM. The value is a
-/// guess.
+/// command may outlive its lease. With more, it has less time to end after TERM.
 const LONGEST_KILL_MARGIN: Duration = Duration::from_millis(250);
 
 /// The time on a clock that `exec` and the watchdog share. Deadlines are absolute, so a late

@@ -13,7 +13,6 @@ use nix::{
 
 /// The watchdog cannot send KILL during a walk, so it repeats only a few walks, and no long one.
 /// With lower limits, a process that moves to another parent during a walk is missed more often.
-/// Both values are guesses.
 const MAX_WALKS: usize = 4;
 const LARGE_TREE: usize = 250;
 

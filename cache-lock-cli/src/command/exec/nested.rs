@@ -18,8 +18,7 @@ use crate::{
 pub(super) const KEY: &str = "CACHE_LOCK_KEY";
 
 /// A nested reader that gets its lock needs far less time than this, so a much shorter wait would
-/// warn of calls that succeed. A longer one leaves a deadlock unexplained for longer. The value is
-/// a guess.
+/// warn of calls that succeed. A longer one leaves a deadlock unexplained for longer.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs beside the acquisition.

@@ -138,7 +138,7 @@ impl Options {
 }
 
 /// A longer lease blocks the key for longer after a crash, and with a shorter one, a shorter outage
-/// of Redis ends the command. The value is a guess.
+/// of Redis ends the command.
 const DEFAULT_EXPIRE: Duration = Duration::from_secs(30);
 
 const EXIT_CODES: &str = "\

@@ -48,7 +48,7 @@ pub(crate) const NAME: &str = "cache-lock-watchdog";
 
 /// A timeout does not count the time of a suspend, so the clock is read at least this often. A
 /// longer sleep lets a command run for longer without its lock after a suspend, and a shorter one
-/// wakes the watchdog more often. The value is a guess.
+/// wakes the watchdog more often.
 const LONGEST_SLEEP: Duration = Duration::from_millis(100);
 
 type Signals = SignalDelivery<UnixStream, SignalOnly>;

@@ -18,8 +18,7 @@ use crate::{
     error::Error,
 };
 
-/// How many keys one step scans. Larger steps block the server for longer, and smaller ones need
-/// more round trips. The value is a guess.
+/// How many keys one step scans. The server is blocked during a step.
 const BATCH: u64 = 250;
 /// The longest value that counts as the lock of another library. One byte more of each string is
 /// read.
