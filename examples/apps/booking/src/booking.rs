@@ -8,7 +8,6 @@ use tokio::sync::Semaphore;
 
 use crate::app::Settings;
 use crate::clock::Clock;
-use crate::deprecated;
 use crate::domain::{Booking, Slot, SlotId, UserId};
 use crate::error::{ApiError, Conflict, Write};
 use crate::events::Days;
@@ -302,7 +301,6 @@ async fn book_slot(
     slot: SlotId,
     user: UserId,
 ) -> Result<Booked, BookingError> {
-    deprecated::record_lock_wait(lock.waited());
     bookings.book_under_fence(lock, slot, user).await
 }
 

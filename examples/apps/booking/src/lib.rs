@@ -14,7 +14,6 @@ pub mod client;
 pub mod client_address;
 pub mod clock;
 pub mod demo;
-mod deprecated;
 pub mod domain;
 pub mod error;
 pub mod events;

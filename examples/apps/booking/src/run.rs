@@ -168,13 +168,7 @@ pub(crate) async fn mongodb(url: &ServerUrl, database: &str) -> Result<MongoRepo
 
 fn secret(dev: bool) -> Result<Secret, Error> {
     match variable(SECRET)? {
-        Some(text) => {
-            let secret = Secret::new(&text)?;
-            if let Some(weakness) = secret.tolerated_weakness() {
-                tracing::warn!("{}", Error::WeakSecret(weakness));
-            }
-            Ok(secret)
-        }
+        Some(text) => Ok(Secret::new(&text)?),
         None if dev => Ok(Secret::random()),
         None => Err(Error::NoSecret),
     }

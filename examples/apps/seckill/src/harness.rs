@@ -7,7 +7,7 @@
 pub mod audit;
 pub mod buyers;
 pub mod cli;
-pub(crate) mod command;
+pub mod command;
 mod error;
 mod faults;
 pub mod latency;

@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
+use seckill::harness::command::run_command;
+
 #[tokio::main]
 async fn main() -> ExitCode {
-    seckill::run_command().await
+    run_command().await
 }

@@ -21,7 +21,6 @@ RELEASE, BINARIES = sys.argv[1], Path(sys.argv[2])
 MONGO = pymongo.MongoClient(os.environ["MONGODB_URI"])
 REDIS = redis.Redis.from_url(os.environ["REDIS_URL"], decode_responses=True)
 PASSWORD = "correct horse battery"
-FIRST_RELEASE = RELEASE == "af5cf83"
 
 
 @contextmanager
@@ -76,8 +75,7 @@ def booking() -> None:
     olga = "olga@example.org"
     run("booking", *database, "create-organiser", olga, BOOKING_ORGANISER_PASSWORD=PASSWORD)
     arguments = [*database, "--listen", "127.0.0.1:0", "--no-access-log"]
-    if not FIRST_RELEASE:
-        arguments += ["--now", "2031-03-01T12:00:00Z"]
+    arguments += ["--now", "2031-03-01T12:00:00Z"]
     with running("booking", *arguments, BOOKING_JWT_SECRET=secrets.token_hex(32)) as service:
         address = service.stdout.readline().split("http://")[1].strip()
 
@@ -112,17 +110,9 @@ def booking() -> None:
         call("POST", cancelled + "/book", ann)
         call("DELETE", cancelled + "/booking", ann)
         slot("Massage", "2031-03-11", key="massage")
-        if FIRST_RELEASE:
-            # U+095B is two characters in NFC.
-            register("raj", "\u095b" + "ab" * 63 + "c")
-            call("POST", slot("\u095b" + "x" * 99, "2031-03-12") + "/book", ann)
-            slot("Physio\u00adtherapy", "2031-03-12")
-            slot("\u200b", "2031-03-12")
-            call("POST", slot("Far ahead", "2999-01-01") + "/book", zoe)
-        else:
-            series = {"title": "Tennis", "day": "2031-03-29", "until": "2031-03-31"}
-            series |= {"from": "09:00", "to": "10:00", "zone": "Europe/Berlin", "repeat": "daily"}
-            call("POST", "/series", organiser, series, key="tennis")
+        series = {"title": "Tennis", "day": "2031-03-29", "until": "2031-03-31"}
+        series |= {"from": "09:00", "to": "10:00", "zone": "Europe/Berlin", "repeat": "daily"}
+        call("POST", "/series", organiser, series, key="tennis")
     dump("booking", "dumped")
 
 
@@ -155,8 +145,7 @@ def seckill() -> None:
     run("seckill", *arguments)
     dump("seckill", database())
     dump_crash("seckill-crashed", "fenced", "pending")
-    if "combined" in run("seckill", "--help"):
-        dump_crash("seckill-crashed-group", "combined", "pending_group")
+    dump_crash("seckill-crashed-group", "combined", "pending_group")
 
 
 def shop() -> None:
@@ -166,7 +155,7 @@ def shop() -> None:
 
         for order, buyer, quantity in [("a", "ann", 3), ("b", "ann", 2), ("c/1", "zoe\u0308", 4)]:
             # If `orders` refuses the last order, it stays in the outbox, as after a crash.
-            stays_in_outbox = order == "c/1" and RELEASE != "8673af64"
+            stays_in_outbox = order == "c/1"
             if stays_in_outbox:
                 MONGO["shop"].command("collMod", "orders", validator={"buyer": "ann"})
 

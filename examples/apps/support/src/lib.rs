@@ -14,8 +14,6 @@ pub use crate::command::{Servers, duration, end, print};
 #[cfg(feature = "mongodb")]
 pub use crate::mongo::{Mongo, drop_collections, mongodb_at, mongodb_for, reason};
 pub use crate::redis_stats::{Counted, RedisStats, SCRIPTS, SENT_FOR_LOCKS};
-#[expect(deprecated)]
-pub use crate::run::clean_up;
 pub use crate::run::{clean_up_or_warn, try_join_all, until_signal};
 pub use crate::services::{Unusable, locks_on, unusable};
 pub use crate::signals::{Signal, shutdown_signal};

@@ -61,18 +61,3 @@ pub async fn clean_up_or_warn(
         "warning: the database {database} is left; drop it yourself ({reason})"
     );
 }
-
-/// Runs `cleanup` for at most ten seconds, and returns the run's `result`.
-///
-/// # Errors
-/// The error of the run, or else the error of the cleanup. A timeout is not an error.
-#[deprecated = "use `clean_up_or_warn`, which keeps the result of the run"]
-pub async fn clean_up<T, E>(
-    result: Result<T, E>,
-    cleanup: impl Future<Output = Result<(), impl Into<E>>>,
-) -> Result<T, E> {
-    match (result, tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await) {
-        (Ok(_), Ok(Err(error))) => Err(error.into()),
-        (result, _) => result,
-    }
-}

@@ -7,7 +7,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::AppState;
-use crate::deprecated::render_with_old_metrics;
 use crate::error::{ApiError, Problem};
 
 /// The timeout of each readiness check.
@@ -65,5 +64,5 @@ pub(super) async fn metrics(
     State(state): State<AppState>,
 ) -> ([(HeaderName, &'static str); 1], String) {
     const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
-    ([(header::CONTENT_TYPE, KIND)], render_with_old_metrics(&state.metrics, &state.locks))
+    ([(header::CONTENT_TYPE, KIND)], state.metrics.render())
 }

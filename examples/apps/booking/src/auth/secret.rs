@@ -70,14 +70,11 @@ impl Secret {
         if let Some(period) = period {
             return Err(WeakSecret::Repeated(period));
         }
+        let consecutive = bytes.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) <= 1).count();
+        if consecutive * 2 > bytes.len() {
+            return Err(WeakSecret::Consecutive);
+        }
         Ok(Self(bytes.to_vec()))
-    }
-
-    /// A weakness that only deserves a warning, because release af5cf83 started with such a secret.
-    #[must_use]
-    pub fn tolerated_weakness(&self) -> Option<WeakSecret> {
-        let consecutive = self.0.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) <= 1).count();
-        (consecutive * 2 > self.0.len()).then_some(WeakSecret::Consecutive)
     }
 
     /// Generates a secret for this process only, so its tokens become invalid when the process
@@ -115,18 +112,10 @@ mod tests {
             ("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", WeakSecret::Monotonous(1)),
             (example, WeakSecret::Example("secret")),
             ("f3b1c8a94d7e6025f3b1c8a94d7e6025", WeakSecret::Repeated(16)),
+            ("abcdefghijklmnopqrstuvwxyzABCDEFGHIJK", WeakSecret::Consecutive),
+            ("zyxwvutsrqponmlkjihgfedcbaZYXWVUTSRQP", WeakSecret::Consecutive),
         ] {
             assert_eq!(Secret::new(text).err(), Some(weakness), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn consecutive_characters_are_a_tolerated_weakness() {
-        for text in
-            ["abcdefghijklmnopqrstuvwxyzABCDEFGHIJK", "zyxwvutsrqponmlkjihgfedcbaZYXWVUTSRQP"]
-        {
-            let secret = Secret::new(text).expect("it is accepted");
-            assert_eq!(secret.tolerated_weakness(), Some(WeakSecret::Consecutive));
         }
     }
 

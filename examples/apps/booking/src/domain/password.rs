@@ -13,8 +13,8 @@ const LONGEST: usize = 128;
 /// A password. It never appears in output.
 ///
 /// Keyboards send an accented letter as one character or as two, and it is the same password (RFC
-/// 8265). So a new hash is made of Unicode's normal form C (NFC). Release af5cf83 checked and
-/// hashed the text as typed, so that spelling counts too.
+/// 8265). So a new hash is made of Unicode's normal form C (NFC). Some stored hashes were made
+/// of the text as typed, so that spelling counts too.
 #[derive(Clone)]
 pub struct Password {
     normalised: String,

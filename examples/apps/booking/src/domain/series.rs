@@ -78,7 +78,7 @@ impl Series {
     /// Each field that is wrong.
     pub fn slots(&self, window: Window) -> Result<Vec<NewSlot>, Vec<FieldError>> {
         let mut errors = FieldErrors::default();
-        let title = errors.take(Title::choose(&self.title));
+        let title = errors.take(Title::parse(&self.title));
         let first = errors.take(date("day", &self.day));
         let last = match self.until.as_str() {
             "" => first,

@@ -50,21 +50,21 @@ impl LockKeyPart for SlotId {
 pub struct Title(String);
 
 impl Title {
-    /// Reads the title of a new slot, and converts it to Unicode's normal form C (NFC). A title
-    /// that only NFC would make too long stays as it was typed.
+    /// Reads the title of a new slot, and converts it to Unicode's normal form C (NFC).
     ///
     /// # Errors
     /// A [`FieldError`] of the field `title`.
     pub fn parse(text: &str) -> Result<Self, FieldError> {
-        let typed = text.trim();
-        let fits = typed.nfc().count() <= LONGEST_TITLE;
-        let text: String = if fits { typed.nfc().collect() } else { typed.to_owned() };
+        let text: String = text.trim().nfc().collect();
         let length = text.chars().count();
         if length == 0 || length > LONGEST_TITLE {
             return Err(FieldError::new("title", "must have 1 to 100 characters"));
         }
         if text.chars().any(char::is_control) {
             return Err(FieldError::new("title", "must not have control characters"));
+        }
+        if text.chars().any(is_deceptive) || !text.chars().any(is_visible) {
+            return Err(FieldError::new("title", "must not have invisible characters"));
         }
         Ok(Self(text))
     }
@@ -75,15 +75,18 @@ impl Title {
         Self(text)
     }
 
-    /// Parses the title of a series. It rejects characters that are invisible, look like a space or
-    /// change the text's direction, since they let one title pass for another. Joiners and soft
-    /// hyphens are allowed, because some writing systems, emoji and long words need them.
-    ///
-    /// `POST /slots` does not check this, because release af5cf83 accepted such titles there.
-    pub(super) fn choose(text: &str) -> Result<Self, FieldError> {
-        let title = Self::parse(text)?;
-        let hidden = |c: char| {
-            matches!(c, '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}')
+    /// The text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// Whether a character is invisible, looks like a space or changes the text's direction, so that
+/// one title can pass for another. Joiners and soft hyphens do not count, because some writing
+/// systems, emoji and long words need them.
+fn is_deceptive(c: char) -> bool {
+    matches!(c, '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}')
                 // Fillers of Hangul and Khmer, and the Braille pattern without a dot.
                 || matches!(c, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}')
                 || matches!(c, '\u{17b4}' | '\u{17b5}' | '\u{2800}' | '\u{feff}')
@@ -91,25 +94,13 @@ impl Title {
                 || ('\u{2060}'..='\u{206f}').contains(&c)
                 || ('\u{fff9}'..='\u{fffc}').contains(&c)
                 || ('\u{1d173}'..='\u{1d17a}').contains(&c)
-        };
-        // Soft hyphens, joiners, marks and tags are visible only in combination with another
-        // character.
-        let seen = |c: char| {
-            !c.is_whitespace()
-                && !is_combining_mark(c)
-                && !matches!(c, '\u{ad}' | '\u{200c}' | '\u{200d}' | '\u{e0000}'..='\u{e007f}')
-        };
-        if title.0.chars().any(hidden) || !title.0.chars().any(seen) {
-            return Err(FieldError::new("title", "must not have invisible characters"));
-        }
-        Ok(title)
-    }
+}
 
-    /// The text.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
+/// Soft hyphens, joiners, marks and tags are visible only in combination with another character.
+fn is_visible(c: char) -> bool {
+    !c.is_whitespace()
+        && !is_combining_mark(c)
+        && !matches!(c, '\u{ad}' | '\u{200c}' | '\u{200d}' | '\u{e0000}'..='\u{e007f}')
 }
 
 /// The booking of a slot.
@@ -312,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_title_of_a_series_is_what_it_looks_like() {
+    fn a_title_is_what_it_looks_like() {
         for hidden in [
             "Yo\u{200b}ga",
             "\u{202e}agoY",
@@ -327,11 +318,10 @@ mod tests {
             "\u{1d173}",
         ] {
             assert_eq!(
-                Title::choose(hidden).expect_err("it is refused").field,
+                Title::parse(hidden).expect_err("it is refused").field,
                 "title",
                 "{hidden:?}"
             );
-            assert!(Title::parse(hidden).is_ok(), "a single slot may have it");
         }
         for shown in [
             "Yoga",
@@ -340,7 +330,7 @@ mod tests {
             "\u{645}\u{6cc}\u{200c}\u{62e}",
             "\u{2764}\u{fe0f}",
         ] {
-            assert!(Title::choose(shown).is_ok(), "{shown:?}");
+            assert!(Title::parse(shown).is_ok(), "{shown:?}");
         }
     }
 

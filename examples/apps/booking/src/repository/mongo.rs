@@ -40,7 +40,7 @@ struct UserDocument {
     email: String,
     password_hash: String,
     role: Role,
-    /// Accounts of earlier versions have none.
+    /// Some stored accounts lack this field.
     #[serde(default)]
     networks: Vec<String>,
 }

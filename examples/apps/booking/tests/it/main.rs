@@ -13,7 +13,7 @@ mod memory;
 mod operations;
 mod organisers;
 mod page;
-mod releases;
+mod passwords;
 mod repeats;
 mod repository;
 #[path = "../../../support/dumps/restore.rs"]

@@ -211,3 +211,25 @@ async fn no_deletion_takes_a_booking_away_and_no_deleted_slot_is_booked() {
     assert_eq!(locks_in(&redis), [""; 0]);
     discard(&database).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slot_may_start_at_any_time_ahead_unless_there_is_a_horizon() {
+    let olga = token(Role::Organiser);
+    let far = json!({ "title": "Yoga", "starts": "9998-12-31T09:00:00Z", "ends": "9998-12-31T10:00:00Z" });
+    let service = Service::embedded(&[]).await;
+    assert_eq!(service.post("/slots", Some(&olga), &far).await.status, 201);
+
+    let limited = Service::embedded(&["--horizon-days", "366"]).await;
+    assert_eq!(fields(&limited.post("/slots", Some(&olga), &far).await), ["starts"]);
+    limited.slot(24 * 364).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slot_with_an_invisible_character_in_its_title_is_refused() {
+    let service = Service::embedded(&[]).await;
+    let mut slot = slot_in(24);
+    slot["title"] = "Yo\u{200b}ga".into();
+
+    let refused = service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
+    assert_eq!(fields(&refused), ["title"]);
+}

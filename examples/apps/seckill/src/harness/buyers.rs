@@ -13,8 +13,9 @@ use tokio::time::Instant;
 
 use crate::harness::Error;
 use crate::harness::cli::Mode;
-use crate::harness::shop::{Pause, Purchase, PurchaseError, Shop};
+use crate::harness::shop::{Pause, Shop};
 use crate::sale::inventory::{Inventory, InventoryError};
+use crate::sale::{Purchase, PurchaseError};
 
 /// The buyer that freezes under `--stall`.
 pub const STALLED_BUYER: u32 = 0;

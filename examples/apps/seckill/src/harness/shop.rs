@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::cli::{Mode, Step};
 use super::faults::WithFaults;
 use crate::sale::inventory::Inventory;
-pub use crate::sale::{Purchase, PurchaseError};
+use crate::sale::{Purchase, PurchaseError};
 use crate::sale::{atomic, fenced, groups, lock, naive};
 
 /// A frozen buyer behaves like a paused process: it does not renew its lease, and continues after

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions};
 use futures_util::future::{join, join_all};
-use seckill::cli::Mode;
-use seckill::inventory::{Inventory, LocalInventory};
-use seckill::model::{Item, Order};
-use seckill::shop::Purchase::{Bought, SoldOut};
-use seckill::shop::{Pause, Purchase, PurchaseError, Shop};
+use seckill::harness::cli::Mode;
+use seckill::harness::shop::{Pause, Shop};
+use seckill::sale::Purchase::{Bought, SoldOut};
+use seckill::sale::inventory::{Inventory, LocalInventory};
+use seckill::sale::model::{Item, Order};
+use seckill::sale::{Purchase, PurchaseError};
 use test_support::LONG_LEASE;
 use tokio::sync::watch;
 

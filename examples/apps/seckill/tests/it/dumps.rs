@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use cache_lock::LockManager;
 use mongodb::bson::{Document, to_document};
-use seckill::cli::Mode;
-use seckill::inventory::{Inventory, MongoInventory};
-use seckill::shop::{Pause, Purchase, Shop};
+use seckill::harness::cli::Mode;
+use seckill::harness::shop::{Pause, Shop};
+use seckill::sale::Purchase;
+use seckill::sale::inventory::{Inventory, MongoInventory};
 
 use crate::restore::{RELEASES, Restored};
 

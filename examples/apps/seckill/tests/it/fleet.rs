@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use cache_lock::LockManager;
 use futures_util::future::{join, join_all};
-use seckill::cli::Mode;
-use seckill::inventory::{Inventory, MongoInventory};
-use seckill::model::Item;
-use seckill::shop::Purchase::{Bought, SoldOut};
-use seckill::shop::{Pause, Purchase, Shop};
+use seckill::harness::cli::Mode;
+use seckill::harness::shop::{Pause, Shop};
+use seckill::sale::Purchase;
+use seckill::sale::Purchase::{Bought, SoldOut};
+use seckill::sale::inventory::{Inventory, MongoInventory};
+use seckill::sale::model::Item;
 use test_support::{RedisServer, wait_until};
 
 use crate::command::{json, number};

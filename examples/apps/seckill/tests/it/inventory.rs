@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use cache_lock::{LockGuard, LockManager, LockOptions};
-use seckill::cli::Mode;
-use seckill::inventory::{Inventory, InventoryError, LocalInventory};
-use seckill::model::{Item, Order};
-use seckill::shop::{Pause, Shop};
+use seckill::harness::cli::Mode;
+use seckill::harness::shop::{Pause, Shop};
+use seckill::sale::inventory::{Inventory, InventoryError, LocalInventory};
+use seckill::sale::model::{Item, Order};
 use tokio::sync::watch;
 
 const ITEM: &str = "item";
 
 #[cfg(feature = "mongodb")]
-pub(crate) async fn mongodb() -> seckill::inventory::MongoInventory {
+pub(crate) async fn mongodb() -> seckill::sale::inventory::MongoInventory {
     use mongodb::{Client, bson::oid::ObjectId};
-    use seckill::inventory::MongoInventory;
+    use seckill::sale::inventory::MongoInventory;
     use test_support::MongoServer;
 
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
@@ -27,11 +27,11 @@ pub(crate) async fn holder() -> LockGuard {
     held.expect("it is free")
 }
 
-pub(crate) fn is_refused<T>(written: &seckill::inventory::Result<T>) -> bool {
+pub(crate) fn is_refused<T>(written: &seckill::sale::inventory::Result<T>) -> bool {
     matches!(written, Err(InventoryError::Fence(error)) if error.is_stale())
 }
 
-async fn keeps_its_promises(inventory: impl Inventory) -> seckill::inventory::Result<()> {
+async fn keeps_its_promises(inventory: impl Inventory) -> seckill::sale::inventory::Result<()> {
     inventory.add_items(&[Item::new(ITEM.to_owned(), 3)]).await?;
     inventory.item("another").await.expect_err("there is none");
     inventory.write_stock("another", 1).await.expect_err("there is none");
@@ -130,7 +130,7 @@ async fn a_buyer_who_retries_has_one_order_and_one_unit() {
     let shop = shop(inventory.clone());
     for _ in 0..2 {
         let bought = locks.scope(shop.buy(Mode::Fenced, ITEM, 1, Pause::Think)).await;
-        assert_eq!(bought.expect("nobody is in the way"), seckill::shop::Purchase::Bought);
+        assert_eq!(bought.expect("nobody is in the way"), seckill::sale::Purchase::Bought);
     }
     assert_eq!(inventory.item(ITEM).await.expect("it is there").stock, 2);
     assert_eq!(inventory.orders_of(ITEM).await.expect("it cannot fail").len(), 1);

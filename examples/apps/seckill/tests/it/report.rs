@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, LockOptions};
-use seckill::audit::Audit;
-use seckill::buyers::{Outcome, Response};
-use seckill::cli::Mode;
-use seckill::processes::{LockCounts, Process};
-use seckill::report::{ModeReport, Report, Sale};
-use seckill::shop::PurchaseError;
+use seckill::harness::audit::Audit;
+use seckill::harness::buyers::{Outcome, Response};
+use seckill::harness::cli::Mode;
+use seckill::harness::processes::{LockCounts, Process};
+use seckill::harness::report::{ModeReport, Report, Sale};
+use seckill::sale::PurchaseError;
 use serde_json::{Value, json};
 
 use crate::command::prose;

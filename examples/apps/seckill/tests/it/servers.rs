@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use crate::command::{SMALL_SALE, json, number, prose, seckill, sound_row, start};
 use mongodb::Client;
 use mongodb::bson::doc;
-use seckill::model::{Item, Order};
+use seckill::sale::model::{Item, Order};
 use test_support::{
     Cluster, Data, MongoServer, Output, Proxy, RedisServer, ReplicatedRedis, Verdict, wait_until,
 };

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use cache_lock::LockManager;
-use seckill::buyers::{self, Crowd};
-use seckill::cli::Mode;
-use seckill::inventory::{Inventory, LocalInventory};
-use seckill::model::Item;
-use seckill::shop::Shop;
+use seckill::harness::buyers::{self, Crowd};
+use seckill::harness::cli::Mode;
+use seckill::harness::shop::Shop;
+use seckill::sale::inventory::{Inventory, LocalInventory};
+use seckill::sale::model::Item;
 use tokio::sync::mpsc;
 
 /// The waits of four buyers of one item, in microseconds.

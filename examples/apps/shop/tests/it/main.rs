@@ -6,10 +6,8 @@ mod late_writes;
 mod load;
 mod operator;
 mod pauses;
-mod released;
 #[path = "../../../support/dumps/restore.rs"]
 #[expect(dead_code, reason = "the shop needs a replica set, so its tests use only `load`")]
 mod restore;
 mod sale;
 mod servers;
-mod upgrade;
