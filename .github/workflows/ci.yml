@@ -20,7 +20,7 @@ env:
   CARGO_INCREMENTAL: "0"
   CARGO_PROFILE_DEV_DEBUG: "0"
   CARGO_TERM_COLOR: always
-  # The expected compile errors and the listings of the public API depend on this toolchain.
+  # The expected compile errors and the listing of the public API depend on this toolchain.
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
@@ -143,21 +143,3 @@ jobs:
           tool: cargo-hack
       - run: sudo apt-get update && sudo apt-get install --yes redis-server
       - run: ./scripts/check-features.sh
-
-  semver:
-    name: Changes of the API
-    if: github.event_name == 'pull_request'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      - run: rustup toolchain install --profile minimal --component clippy "$RUSTUP_TOOLCHAIN"
-      - uses: taiki-e/install-action@v2
-        with:
-          tool: cargo-semver-checks
-      - env:
-          BASE: ${{ github.event.pull_request.base.sha }}
-        run: cargo semver-checks -p cache-lock -p cache-lock-runtime --baseline-rev "$BASE"

@@ -25,5 +25,6 @@ mod shared;
 mod simulation;
 #[cfg(feature = "serde")]
 mod single_flight;
+mod stored;
 mod tickets;
 mod tokio_clock;

@@ -97,31 +97,6 @@ async fn endless_max_hold_ends_the_advice_to_set_one(store: TestStore) {
     }
 }
 
-#[cfg(feature = "serde")]
-#[test]
-fn serialized_options_read_back_equal() {
-    use cache_lock::OnLost;
-
-    let few = LockOptions::new().timeout(ms(90_000)).on_lost(OnLost::Finish);
-    let times = few.timeout(Duration::MAX).expire(Duration::new(1, 1001)).retain(Duration::ZERO);
-    let times = times.max_hold(Duration::from_secs(40 * 86_400)).hold_at_least(ms(1));
-    let all = times.renew(false).background_release(true).reentrant(true).fair(false);
-
-    let text = toml::to_string(&few).expect("it has a text form");
-    assert_eq!(text, "timeout = \"1m 30s\"\non_lost = \"finish\"\n");
-
-    let all = all.on_lost(OnLost::Cancel);
-    for options in [LockOptions::new(), few, all, all.max_waiters(300), few.max_waiters(usize::MAX)]
-    {
-        let text = toml::to_string(&options).expect("it has a text form");
-        assert_eq!(toml::from_str(&text), Ok(options));
-
-        let mut buffer = [0; 256];
-        let bytes = postcard::to_slice(&(options, 1_u8), &mut buffer).expect("it fits");
-        assert_eq!(postcard::from_bytes(bytes), Ok((options, 1_u8)));
-    }
-}
-
 #[cache_lock(exact_key = key)]
 async fn under<T>(key: &str, body: impl Future<Output = T>) -> Result<T, LockError> {
     Ok(body.await)

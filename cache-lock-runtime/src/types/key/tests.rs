@@ -13,6 +13,18 @@ fn parts_are_escaped_and_prefixes_are_not() {
 }
 
 #[test]
+#[cfg(all(feature = "uuid", feature = "bson-2", feature = "bson-3"))]
+fn identifiers_are_written_in_lower_case_hexadecimal() {
+    let uuid = key("id").part(uuid::Uuid::from_bytes([0xab; 16]));
+    assert_eq!(uuid.as_str(), "id:abababab-abab-abab-abab-abababababab");
+
+    let of_bson_2 = key("id").part(bson_2::oid::ObjectId::from_bytes([0xab; 12]));
+    let of_bson_3 = key("id").part(bson_3::oid::ObjectId::from_bytes([0xab; 12]));
+    assert_eq!(of_bson_2.as_str(), "id:abababababababababababab");
+    assert_eq!(of_bson_3, of_bson_2);
+}
+
+#[test]
 fn pointers_are_written_like_what_they_point_at() {
     let word = String::from("w");
     let key = key("p").part(&word).part(Box::new(1)).part(Arc::<str>::from("s"));
