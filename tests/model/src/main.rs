@@ -52,9 +52,6 @@ struct Arguments {
     /// The maximum number of times that a lease is retained after a section.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     retains: u8,
-    /// Has no effect. It is accepted so that command lines for release 07581bf still work.
-    #[arg(long = "echoes", hide = true, value_parser = clap::value_parser!(u8).range(..=8))]
-    _echoes: Option<u8>,
     /// The maximum number of fencing tokens that one request reserves.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=9))]
     block: u16,

@@ -46,9 +46,6 @@ pub enum Kind {
     Listening,
     /// The manager receives no pushes, and polls.
     Polling,
-    /// The manager runs release c7af817, which requests one permit at a time and neither hands over
-    /// nor yields.
-    Earlier,
 }
 
 /// Who gets a permit after its section.
@@ -221,14 +218,14 @@ impl Model for PermitsModel {
             allow(left.renewals > 0 && manager.sections(now).next().is_some(), Action::Renew(at));
 
             for (position, permit) in manager.permits.iter().enumerate() {
-                let has_choice = now < permit.valid_until && self.managers[at].0 != Kind::Earlier;
+                let is_valid = now < permit.valid_until;
                 // A hand-over needs more than half of a lease.
                 let lasts = 2 * permit.valid_until.saturating_sub(now) > self.expire;
                 let suits = lasts && manager.waiters > 0 && permit.token.limit <= manager.limit;
 
                 allow(true, Action::End(at, position, Succession::Pass));
-                allow(has_choice && suits, Action::End(at, position, Succession::HandOver));
-                allow(has_choice && left.yields > 0, Action::End(at, position, Succession::Yield));
+                allow(is_valid && suits, Action::End(at, position, Succession::HandOver));
+                allow(is_valid && left.yields > 0, Action::End(at, position, Succession::Yield));
             }
         }
     }
@@ -258,7 +255,7 @@ impl Model for PermitsModel {
                 }
             }
             Action::Read(at) => managers[at].read(self, *now),
-            Action::Notify(at) => managers[at].notify(self, *now),
+            Action::Notify(at) => managers[at].notify(*now),
             Action::LosePush(at) => {
                 left.faults -= 1;
                 managers[at].pushes.pop_front();
@@ -269,7 +266,7 @@ impl Model for PermitsModel {
             }
             Action::Retry(at) => {
                 left.retries -= 1;
-                managers[at].retry(self, *now);
+                managers[at].retry(*now);
             }
             Action::Renew(at) => {
                 left.renewals -= 1;

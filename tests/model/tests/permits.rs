@@ -3,7 +3,7 @@
 
 use lock_model::permits::{
     BOUNDED, BrokenRule, Budget,
-    Kind::{self, Earlier, Listening, Polling},
+    Kind::{self, Listening, Polling},
     NOTHING_IS_LEFT, PermitsModel, RAISED_LIMIT_IS_USED, SECTIONS_HAVE_ENTRIES, WAITERS_ARE_MOVED,
 };
 use stateright::{Checker, HasDiscoveries, Model};
@@ -20,11 +20,11 @@ fn model(managers: &[(Kind, u8)], limits: &[u8], budget: Budget) -> PermitsModel
 fn permits_stay_bounded_and_none_is_left_behind() {
     let models = [
         model(&[(Listening, 3), (Listening, 2)], &[2], NONE),
-        model(&[(Listening, 3), (Earlier, 1)], &[2], Budget { cancels: 1, ..NONE }),
+        model(&[(Listening, 3), (Listening, 1)], &[2], Budget { cancels: 1, ..NONE }),
         model(&[(Listening, 3), (Polling, 1)], &[2], Budget { retries: 1, yields: 1, ..NONE }),
         model(&[(Listening, 2), (Listening, 1)], &[2], Budget { faults: 1, retries: 1, ..NONE }),
         model(&[(Listening, 3)], &[2], Budget { ticks: 3, renewals: 1, ..NONE }),
-        model(&[(Listening, 3), (Earlier, 1)], &[1, 2], NONE),
+        model(&[(Listening, 3), (Listening, 1)], &[1, 2], NONE),
     ];
 
     for model in models {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{BrokenRule, Kind, PermitsModel, Push, Reply, Request, Succession, Token};
+use super::{BrokenRule, PermitsModel, Push, Reply, Request, Succession, Token};
 
 /// The state of the manager's acquisition. A manager has at most one at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -98,9 +98,9 @@ impl Manager {
         self.settle(model, now);
     }
 
-    pub(super) fn retry(&mut self, model: &PermitsModel, now: u8) {
+    pub(super) fn retry(&mut self, now: u8) {
         if let Phase::Registered { token, listed } = self.phase {
-            self.request(model, now, token, listed);
+            self.request(now, token, listed);
         }
     }
 
@@ -123,7 +123,7 @@ impl Manager {
                 self.release(now, vec![permit.token]);
                 // No push reports this release to a manager that is not on the list.
                 if matches!(self.phase, Phase::Registered { listed: false, .. }) {
-                    self.retry(model, now);
+                    self.retry(now);
                 }
             }
             Succession::Yield => {
@@ -152,7 +152,7 @@ impl Manager {
         self.settle(model, now);
     }
 
-    pub(super) fn notify(&mut self, model: &PermitsModel, now: u8) {
+    pub(super) fn notify(&mut self, now: u8) {
         let Some(push) = self.pushes.pop_front() else { return };
         let is_held = self.permits.iter().any(|permit| permit.token == push.token());
 
@@ -161,7 +161,7 @@ impl Manager {
             Phase::Registered { token, listed } if *token == push.token() => {
                 if matches!(push, Push::Grant(_)) {
                     *listed = true;
-                    self.retry(model, now);
+                    self.retry(now);
                 }
             }
             Phase::Requesting { tokens, notified, .. } if tokens.contains(&push.token()) => {
@@ -203,7 +203,7 @@ impl Manager {
                 }
 
                 match next {
-                    Some(next) if is_granted => self.request(model, now, next, true),
+                    Some(next) if is_granted => self.request(now, next, true),
                     _ => self.settle(model, now),
                 }
             }
@@ -254,7 +254,7 @@ impl Manager {
 
         if self.phase == Phase::Idle && self.wants_more() {
             let token = self.new_token();
-            self.request(model, now, token, false);
+            self.request(now, token, false);
         }
     }
 
@@ -262,10 +262,9 @@ impl Manager {
         self.waiters > 0 && self.permits.len() < usize::from(self.limit)
     }
 
-    fn request(&mut self, model: &PermitsModel, now: u8, first: Token, listed: bool) {
+    fn request(&mut self, now: u8, first: Token, listed: bool) {
         let room = usize::from(self.limit).saturating_sub(self.permits.len());
-        let is_earlier = model.managers[self.number].0 == Kind::Earlier;
-        let count = if is_earlier { 1 } else { self.waiters.min(room) };
+        let count = self.waiters.min(room);
 
         let mut tokens = vec![first];
         for _ in 1..count {
