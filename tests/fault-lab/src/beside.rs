@@ -18,21 +18,12 @@ pub(crate) fn build(commit: &str, output: &Path) -> Result<PathBuf, String> {
     compile(&checkout)
 }
 
-/// Returns the hash of a commit, which must have a fault lab.
+/// Returns the hash of a commit.
 fn resolve(root: &Path, commit: &str) -> Result<String, String> {
     let named = format!("{commit}^{{commit}}");
-    let hash = git(root, &["rev-parse", "--verify", "--end-of-options", &named]).ok_or_else(|| {
+    git(root, &["rev-parse", "--verify", "--end-of-options", &named]).ok_or_else(|| {
         format!("the git history has no commit `{commit}`; in a shallow clone, run `git fetch --unshallow`")
-    })?;
-
-    let package =
-        git(root, &["grep", "--quiet", "name = \"fault-lab\"", &hash, "--", "Cargo.lock"]);
-    if package.is_none() {
-        return Err(format!(
-            "commit `{commit}` has no fault lab; 07581bf is the first release with one"
-        ));
-    }
-    Ok(hash)
+    })
 }
 
 /// Extracts the sources of a commit under `output`, and returns their directory.

@@ -22,7 +22,8 @@ pub(crate) struct Options {
     /// Worker processes that lock with the library.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) processes: u16,
-    /// Every second process is a worker of this commit, built from the git history.
+    /// Every second process is a worker of this commit, built from the git history. It must be
+    /// the last release or a later commit.
     #[arg(long, value_name = "COMMIT")]
     pub(crate) beside: Option<String>,
     /// Callers of each process.

@@ -21,7 +21,7 @@ use crate::{
     judge::Judge,
     jumping_clock::JumpingClock,
     key::{Group, Key},
-    schedule::{Fault, Kind, Planned, Schedule, Successor, TAIL},
+    schedule::{Fault, Kind, Planned, Schedule, TAIL},
     store::{Backend, StoreEntry},
     wire::{Assignment, Order},
 };
@@ -138,7 +138,6 @@ impl<'a> Lab<'a> {
         let mut crew = Vec::new();
         for process in 0..processes + foreigners {
             let foreign = process >= processes;
-            let same_commit = !schedule.runs_other_commit(process);
             let clock = clocks.get(usize::from(process));
             let assignment = Assignment {
                 socket: socket.display().to_string(),
@@ -148,11 +147,11 @@ impl<'a> Lab<'a> {
                 store: schedule.store.clone(),
                 url: backend.url(process, foreign),
                 variables: clock.map_or(Vec::new(), JumpingClock::variables),
-                work: if same_commit { work.clone() } else { work.for_other_commit() },
-                same_commit,
+                work: work.clone(),
+                same_commit: true,
             };
 
-            let program = other.filter(|_| !same_commit);
+            let program = other.filter(|_| schedule.runs_other_commit(process));
             let role = if foreign { FOREIGN } else { WORKER };
             crew.push(Member::start(program, role, assignment));
         }
@@ -241,18 +240,6 @@ impl<'a> Lab<'a> {
         | Fault::ProcessClock { process, .. } = &mut planned.fault
         {
             *process %= self.crew.len() as u16;
-        }
-
-        if let Fault::Slow { process, .. } = &mut planned.fault {
-            // A worker of another commit does not know this fault.
-            *process -= u16::from(self.schedule.runs_other_commit(*process));
-        }
-
-        if let Fault::ScaleIn(change) | Fault::ReplacePrimary(change) = &mut planned.fault
-            && self.schedule.beside.is_some()
-        {
-            // The releases up to c7af817 lock on any server that they find at a node's address.
-            change.successor = Successor::Nobody;
         }
 
         planned

@@ -150,8 +150,6 @@ fn draw_schedule(options: &Options, store: &StoreEntry, seed: u64) -> Schedule {
 
     let setup = &mut schedule.work.setup;
     setup.round_trip = options.round_trip.unwrap_or(setup.round_trip);
-    // The workers of a release use no namespace.
-    setup.has_namespace &= options.beside.is_none();
     setup.has_fair_callers &= !store.is_quorum();
     schedule
 }

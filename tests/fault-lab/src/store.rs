@@ -134,7 +134,6 @@ fn builder(assignment: &Assignment) -> LockManagerBuilder {
         builder = builder.namespace(setup.prefix());
     }
 
-    // In a mixed fleet, earlier releases have to hand over to a label with delimiters in it, and
-    // adopt its tickets.
+    // The label has the delimiters of owner tokens, shares and tickets.
     if setup.has_labels { builder.label("a+b=c, 0.1:2") } else { builder }
 }

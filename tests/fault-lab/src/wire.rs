@@ -1,4 +1,6 @@
 //! The messages between the judge and the workers, as length-prefixed JSON.
+//!
+//! In a mixed fleet, the workers of the last release exchange these messages too.
 
 use std::{
     fmt,
@@ -22,11 +24,8 @@ pub(crate) struct Stats {
     pub(crate) handed_over: u64,
     pub(crate) reused: u64,
     pub(crate) demanded: u64,
-    #[serde(default)]
     pub(crate) batches: u64,
-    #[serde(default)]
     pub(crate) batched: u64,
-    #[serde(default)]
     pub(crate) went_local: u64,
 }
 
@@ -85,16 +84,6 @@ impl Setup {
     }
 }
 
-impl Work {
-    /// The same work for a worker of another commit, which would reject a kind that it does not
-    /// know.
-    pub(crate) fn for_other_commit(&self) -> Self {
-        let mut work = self.clone();
-        work.sections.retain(|kind| !matches!(kind, Kind::Escaped | Kind::Combined | Kind::Fleet));
-        work
-    }
-}
-
 /// The configuration of a worker process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Assignment {
@@ -108,9 +97,7 @@ pub(crate) struct Assignment {
     /// The environment variables of the process.
     pub(crate) variables: Vec<(String, String)>,
     pub(crate) work: Work,
-    /// The judge and the worker are of the same commit. Otherwise the worker uses only the messages
-    /// that older judges know.
-    #[serde(default)]
+    /// Always true. Without it, a worker of 683f2dc8 leaves out several kinds of sections.
     pub(crate) same_commit: bool,
 }
 
@@ -247,7 +234,6 @@ pub(crate) struct Begun {
     /// The length of the lease in nanoseconds.
     pub(crate) expire: u64,
     /// The lease is known to be renewed for as long as the section lasts.
-    #[serde(default)]
     pub(crate) is_renewed: bool,
 }
 
@@ -402,15 +388,13 @@ pub(crate) enum Order {
     Block {
         millis: u64,
     },
-    /// Poll woken tasks only after `millis`, and have several callers lock `key`. Only for workers
-    /// of the judge's commit.
+    /// Poll woken tasks only after `millis`, and have several callers lock `key`.
     Slow {
         millis: u64,
         until: u64,
         key: Key,
     },
-    /// The topology is about to change: prepare the idle managers. Only for workers of the judge's
-    /// commit.
+    /// The topology is about to change: prepare the idle managers.
     Idle {
         step: u32,
         tags: Tags,

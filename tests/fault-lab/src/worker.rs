@@ -154,19 +154,17 @@ fn roles(assignment: &Assignment, managers: &Managers) -> Vec<(LockManager, Role
     let mut roles: Vec<_> =
         numbers.map(|number| (managers.of_caller(number), role(number))).collect();
 
-    if assignment.same_commit {
-        let is_quorum = store::named(&assignment.store).is_some_and(store::StoreEntry::is_quorum);
-        let relays = if is_quorum { QUORUM_RELAYS } else { RELAYS };
-        for locks in managers.all() {
-            roles.extend((0..relays).map(|key| (locks.clone(), Role::Relay(key))));
-        }
+    let is_quorum = store::named(&assignment.store).is_some_and(store::StoreEntry::is_quorum);
+    let relays = if is_quorum { QUORUM_RELAYS } else { RELAYS };
+    for locks in managers.all() {
+        roles.extend((0..relays).map(|key| (locks.clone(), Role::Relay(key))));
+    }
 
-        let mut add = |role, count| roles.extend((0..count).map(|_| (managers.of_caller(0), role)));
-        add(Role::Parked, usize::from(assignment.work.setup.has_parked_waiters));
-        if !is_quorum {
-            add(Role::Wide { waits: true }, 8);
-            add(Role::Wide { waits: false }, 1);
-        }
+    let mut add = |role, count| roles.extend((0..count).map(|_| (managers.of_caller(0), role)));
+    add(Role::Parked, usize::from(assignment.work.setup.has_parked_waiters));
+    if !is_quorum {
+        add(Role::Wide { waits: true }, 8);
+        add(Role::Wide { waits: false }, 1);
     }
     roles
 }

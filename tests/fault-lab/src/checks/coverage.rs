@@ -85,8 +85,7 @@ fn applies(rule: Rule, run: Run<'_>) -> bool {
         // In memory, `into_ticket` completes in its first poll.
         Rule::TicketLeft => !run.in_process,
         Rule::Starved => run.schedule.beside.is_some(),
-        Rule::RecordOnStranger => run.changes_topology && run.schedule.beside.is_none(),
-        Rule::FirstTryFailed => run.changes_topology,
+        Rule::RecordOnStranger | Rule::FirstTryFailed => run.changes_topology,
         _ => true,
     }
 }

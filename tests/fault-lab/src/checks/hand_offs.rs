@@ -72,8 +72,8 @@ pub(crate) fn hand_off_limit(history: &History) -> u64 {
     LOWEST_LIMIT.max(FACTOR * ninetieth_percentile(acquisitions))
 }
 
-/// The groups are judged apart. Only the slow keys go through all kinds of sections and both
-/// commits of a mixed fleet, and the relay keys would outnumber them.
+/// The groups are judged apart. Only the slow keys go through all kinds of sections, and the relay
+/// keys would outnumber them.
 pub(crate) fn hand_offs(history: &History) -> [HandOffs; 2] {
     let successions = history.successions();
 

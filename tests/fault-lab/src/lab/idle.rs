@@ -30,10 +30,7 @@ impl Lab<'_> {
     }
 
     fn complete_step(&self, step: u32, order: impl Fn(u16) -> Order) {
-        // A worker of another commit does not know these orders, and keeps working.
-        let processes = 0..self.schedule.work.processes;
-        let processes: Vec<_> =
-            processes.filter(|process| !self.schedule.runs_other_commit(*process)).collect();
+        let processes: Vec<_> = (0..self.schedule.work.processes).collect();
 
         for &process in &processes {
             self.judge.send_order(Some(process), &order(process));

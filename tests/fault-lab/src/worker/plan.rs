@@ -133,7 +133,7 @@ impl Plan {
         };
 
         let cancel = draw_cancel(random);
-        let kind = draw_kind(assignment, group, hold_at_least, random);
+        let kind = draw_kind(group, hold_at_least, random);
 
         // A group has the lease of one of its calls, and reports that of another.
         let expire = if kind.is_group() && !slow { ms(1_000) } else { expire };
@@ -172,19 +172,14 @@ fn draw_cancel(random: &mut ChaCha8Rng) -> Option<Duration> {
     Some(Duration::from_micros(random.random_range(0..latest)))
 }
 
-fn draw_kind(
-    assignment: &Assignment,
-    group: Group,
-    hold_at_least: Duration,
-    random: &mut ChaCha8Rng,
-) -> Kind {
+fn draw_kind(group: Group, hold_at_least: Duration, random: &mut ChaCha8Rng) -> Kind {
     let kind = match (group, random.random_range(0..100)) {
         (Group::Flight, _) => Kind::Flight,
         (Group::Pair, _) => Kind::Set,
         _ if !hold_at_least.is_zero() => Kind::Kept,
         (Group::Hot | Group::Many, 0..17) => Kind::Adopted,
         // The record of an abandoned ticket would still be there at the end of the run.
-        (Group::Long, 0..34) if assignment.same_commit => Kind::Adopted,
+        (Group::Long, 0..34) => Kind::Adopted,
         (Group::Hot | Group::Many, 17..34) => Kind::Leader,
         (_, 34..51) => Kind::Blocking,
         (_, 51..66) => Kind::Unfenced,
@@ -194,14 +189,12 @@ fn draw_kind(
 
     match (kind, random.random_range(0..10)) {
         (Kind::Flight | Kind::Set | Kind::Kept, _) => kind,
-        (_, 4) if assignment.same_commit && group != Group::Long => Kind::Fleet,
+        (_, 4) if group != Group::Long => Kind::Fleet,
         (_, 4..) => kind,
-        (_, 0) if assignment.same_commit && random.random() => Kind::Escaped,
+        (_, 0) if random.random() => Kind::Escaped,
         (_, 0) => Kind::Reentrant,
         (_, 1) => Kind::Permit,
-        (_, 2) if assignment.same_commit && group != Group::Long && random.random() => {
-            Kind::Combined
-        }
+        (_, 2) if group != Group::Long && random.random() => Kind::Combined,
         _ => Kind::Read,
     }
 }

@@ -31,8 +31,7 @@ impl Caller {
         plan: Plan,
         random: &mut ChaCha8Rng,
     ) {
-        let is_cancelled = self.assignment.same_commit && random.random_bool(CANCELLED);
-        let cancel = if is_cancelled {
+        let cancel = if random.random_bool(CANCELLED) {
             Some(Duration::from_millis(random.random_range(0..3)))
         } else {
             None
@@ -44,12 +43,11 @@ impl Caller {
             match into_ticket(guard, cancel).await {
                 Some(Ok(ticket)) => caller.adopt(&ticket.to_string(), options, plan, called).await,
                 Some(Err(error)) if error.is_lost() => {}
-                Some(Err(_)) | None if caller.assignment.same_commit => {
+                Some(Err(_)) | None => {
                     let process = caller.assignment.process;
                     let ticket = Abandoned { key: plan.key, process, called };
                     caller.link.send(&Report::Abandoned(ticket));
                 }
-                Some(Err(_)) | None => {}
             }
         };
 
