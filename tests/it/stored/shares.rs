@@ -29,6 +29,8 @@ async fn stored_bar_keeps_readers_out() -> Outcome {
     store(&server, "doc", &format!("cl3:r1,3600000,{SECOND} {FIRST}s0=3600000"));
     let locks = connect(&server).await;
 
+    // A record that could not be read would keep readers out too.
+    assert_eq!(locks.holder("doc").await?.expect("it is held").kind, LockKind::Read);
     assert!(locks.try_acquire_read("doc", &PATIENT).await?.is_none());
     Ok(())
 }
