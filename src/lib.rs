@@ -51,8 +51,8 @@
 //! database refuse it, add `bind = lock`, raise the row's fence to `lock.token()` before you read,
 //! and check it in each write, as [`FencingToken`] shows.
 //!
-//! A call that you drop is cancelled in the same way, so even its only write can arrive after the
-//! release. `on_drop = "finish"` prevents that.
+//! A call that you drop is cancelled in the same way, but its lock stays held for one more second,
+//! in which its last write can arrive. `on_drop = "finish"` lets the body complete instead.
 //!
 //! # Where to go next
 //!

@@ -50,6 +50,6 @@ pub use crate::{
         fence::{FencingToken, InvalidFencingToken},
         key::{KeyProblem, LockKey, LockKeyPart, PartWriter},
         kind::{Contention, LockKind},
-        options::{LockOptions, OnLost},
+        options::{LockOptions, OnDrop, OnLost},
     },
 };

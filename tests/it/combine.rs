@@ -69,7 +69,7 @@ impl Shop {
     }
 
     /// Returns twice each item.
-    #[cache_lock(prefix = "stock", combine = items, combine_at_most = 5, with = self.locks, options = options)]
+    #[cache_lock(prefix = "stock", combine = items, combine_at_most = 5, on_drop = "cancel", with = self.locks, options = options)]
     async fn sell(
         #[lock_shared] self: Arc<Self>,
         #[lock_shared] options: LockOptions,

@@ -1,5 +1,6 @@
-//! `on_drop = "finish"`, and the drain that waits for such bodies.
+//! What a drop does: the lock delay, `on_drop = "finish"`, and the drain that waits for such bodies.
 
+mod delay;
 mod drain;
 mod enclosed;
 mod failures;

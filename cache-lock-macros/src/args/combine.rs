@@ -53,7 +53,9 @@ impl Args {
     }
 
     fn combine_conflict(&self) -> Option<(Span, String)> {
-        if let Some(cancel) = self.cancel_on_drop.filter(|_| self.fleet.is_some()) {
+        if let Some(cancel) =
+            self.cancel_on_drop.or(self.delay_on_drop).filter(|_| self.fleet.is_some())
+        {
             let message =
                 "a call with `fleet` cannot be cancelled once it is posted; remove `on_drop`";
             return Some((cancel, message.to_owned()));

@@ -232,14 +232,16 @@ pub(super) fn binding(input: ParseStream<'_>) -> syn::Result<Ident> {
     })
 }
 
-/// Parses a string literal that must be one of two words.
-pub(super) fn choice<T>(
+/// Parses a string literal that must be one of a few words.
+pub(super) fn choice<T, const N: usize>(
     name: &str,
     input: ParseStream<'_>,
-    choices: [(&str, T); 2],
+    choices: [(&str, T); N],
 ) -> syn::Result<T> {
-    let words = [choices[0].0, choices[1].0];
-    let expected = format!("expected {:?} or {:?}", words[0], words[1]);
+    let words = choices.each_ref().map(|(word, _)| *word);
+    let quoted = words.map(|word| format!("{word:?}"));
+    let expected = format!("expected {} or {}", quoted[..N - 1].join(", "), quoted[N - 1]);
+
     let literal: LitStr =
         input.parse().map_err(|error| syn::Error::new(error.span(), &expected))?;
 

@@ -26,7 +26,7 @@ impl Expansion<'_> {
                 #private::finish::finish_on_drop::<#returns, _, _, _>(
                     #guard,
                     move |#pattern| #future,
-                    |value| #private::finish::returned(value).cache_lock_error(),
+                    |value| #private::returned(value).cache_lock_error(),
                 ).await
             };
             match outcome {

@@ -86,7 +86,7 @@ impl Expansion<'_> {
         let private = self.private();
         let lost = self.lost();
         quote_spanned! {Span::mixed_site()=>
-            match outcome {
+            match #private::settle(outcome, loss, |value| #private::returned(value).cache_lock_is_error()) {
                 #private::Ok(value) => value,
                 #private::Err(error) => #lost,
             }
@@ -98,18 +98,27 @@ impl Expansion<'_> {
         self.args.on_lost == Some(OnLostArg::Finish)
     }
 
+    /// Releases the lock. If a loss can replace the body's value, it binds that to `loss`.
     fn release(&self) -> TokenStream {
+        let site = Span::mixed_site();
+        let private = self.private();
         let guard = self.guard();
         let release = self.call_and_wait("release", guard.to_token_stream());
-        let release = quote_spanned!(Span::mixed_site()=> #release;);
-        if self.args.when.is_none() {
-            return release;
-        }
 
-        let private = self.private();
-        quote_spanned! {Span::mixed_site()=>
-            let released = #guard;
-            if let #private::Some(#guard) = released { #release }
+        match (self.args.when.is_some(), self.runs_to_its_end()) {
+            (false, false) => quote_spanned!(site=> let loss = #release;),
+            (false, true) => quote_spanned!(site=> #release;),
+            (true, false) => quote_spanned! {site=>
+                let released = #guard;
+                let loss = match released {
+                    #private::Some(#guard) => #release,
+                    #private::None => #private::None,
+                };
+            },
+            (true, true) => quote_spanned! {site=>
+                let released = #guard;
+                if let #private::Some(#guard) = released { #release; }
+            },
         }
     }
 }

@@ -59,11 +59,18 @@ async fn restock(item_id: u64, amount: u32) -> Result<(), SaleError> {
         }
     };
     let released = lock_cannot_leave_the_body_but_its_token_can;
-    if let ::cache_lock::private::Some(lock_cannot_leave_the_body_but_its_token_can) = released {
-        ::cache_lock::private::release(lock_cannot_leave_the_body_but_its_token_can)
-            .await;
-    }
-    match outcome {
+    let loss = match released {
+        ::cache_lock::private::Some(lock_cannot_leave_the_body_but_its_token_can) => {
+            ::cache_lock::private::release(lock_cannot_leave_the_body_but_its_token_can)
+                .await
+        }
+        ::cache_lock::private::None => ::cache_lock::private::None,
+    };
+    match ::cache_lock::private::settle(
+        outcome,
+        loss,
+        |value| ::cache_lock::private::returned(value).cache_lock_is_error(),
+    ) {
         ::cache_lock::private::Ok(value) => value,
         ::cache_lock::private::Err(error) => {
             <Result<

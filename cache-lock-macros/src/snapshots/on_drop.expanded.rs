@@ -7,7 +7,9 @@ async fn pay(id: u64) -> Result<i64, Error> {
             ::cache_lock::private::KeyBuilder::value(&mut key, &id, "");
             ::cache_lock::private::KeyBuilder::finish(&key)
         };
-        let options = &const { ::cache_lock::LockOptions::new().has_on_drop(true) };
+        let options = &const {
+            ::cache_lock::LockOptions::new().on_drop(::cache_lock::OnDrop::Delay)
+        };
         let __manager = ::cache_lock::private::manager();
         lock_cannot_leave_the_body_but_its_token_can = match ::cache_lock::private::acquire(
                 __manager,
@@ -53,7 +55,7 @@ async fn pay(id: u64) -> Result<i64, Error> {
                         }
                     }
                 },
-                |value| ::cache_lock::private::finish::returned(value).cache_lock_error(),
+                |value| ::cache_lock::private::returned(value).cache_lock_error(),
             )
             .await
     };

@@ -33,8 +33,12 @@ async fn nightly() {
         let body = ::cache_lock::private::pin!(body);
         ::cache_lock::private::hold(&guard, body).await
     };
-    ::cache_lock::private::release(guard).await;
-    match outcome {
+    let loss = ::cache_lock::private::release(guard).await;
+    match ::cache_lock::private::settle(
+        outcome,
+        loss,
+        |value| ::cache_lock::private::returned(value).cache_lock_is_error(),
+    ) {
         ::cache_lock::private::Ok(value) => value,
         ::cache_lock::private::Err(error) => return report(error),
     }

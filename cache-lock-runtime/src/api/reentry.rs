@@ -56,7 +56,7 @@ pub(super) async fn reenter(
         }
     };
 
-    let reentry = Reentry::begin(&caller, settings.on_lost, turn)?;
+    let reentry = Reentry::begin(&caller, &settings, turn)?;
     let acquired =
         manager.queues.acquired(lease).ok_or_else(|| lease.lost_error(LostReason::Gone))?;
     Ok(UnfencedGuard::reentered(Arc::clone(manager), acquired, started.elapsed(), reentry))

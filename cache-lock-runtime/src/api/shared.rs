@@ -4,8 +4,8 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     acquire::{self, Access},
-    body::{Guards, PendingRelease},
     guard::UnfencedGuard,
+    guards::{Finish, Guards},
     manager::{LockManager, unless_contended},
 };
 use crate::{
@@ -208,7 +208,7 @@ impl Guards for SharedGuard {
         self.guard.lock_at(position)
     }
 
-    fn begin_finish(self) -> Option<PendingRelease> {
+    fn begin_finish(self) -> Finish {
         self.guard.begin_finish()
     }
 }

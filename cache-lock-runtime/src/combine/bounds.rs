@@ -4,8 +4,8 @@ use std::{fmt::Display, sync::Arc};
 
 use crate::{
     api::{
-        body::Guards,
         guard::{LockGuard, UnfencedGuard},
+        guards::Guards,
     },
     types::error::LockError,
 };
@@ -65,6 +65,9 @@ pub trait Results: Send + 'static {
     /// The failure of the whole group.
     type Error: Display + Send + 'static;
 
+    /// Whether the whole group has failed.
+    fn is_error(&self) -> bool;
+
     /// The value as a `Result`.
     ///
     /// # Errors
@@ -78,6 +81,10 @@ pub trait Results: Send + 'static {
 impl<R: Send + 'static, E: Display + Send + 'static> Results for Result<Vec<R>, E> {
     type One = R;
     type Error = E;
+
+    fn is_error(&self) -> bool {
+        self.is_err()
+    }
 
     fn split(self) -> Self {
         self

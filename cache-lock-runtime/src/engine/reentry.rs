@@ -13,7 +13,7 @@ use crate::{
     types::{
         error::{LockError, LostReason},
         inner_calls::{Entered, InnerCalls},
-        options::OnLost,
+        options::{OnLost, Settings},
         turns::Turn,
     },
     util::clock::Instant,
@@ -25,6 +25,9 @@ pub(crate) struct Reentry {
     /// The calls of the enclosing body, of which this is one.
     of_caller: Arc<InnerCalls>,
     runs_to_end: bool,
+    /// The inner call's own settings. Those in the lease belong to the outermost call.
+    pub(crate) delays_release: bool,
+    pub(crate) reports_loss: bool,
     /// Present if the body goes on after its caller has ended.
     entered: Option<Entered>,
     turn: Option<Turn>,
@@ -34,13 +37,13 @@ impl Reentry {
     /// Fails if the caller has ended or has lost the lock.
     pub(crate) fn begin(
         caller: &Body,
-        on_lost: OnLost,
+        settings: &Settings,
         turn: Option<Turn>,
     ) -> Result<Self, LockError> {
         let of_caller = Arc::clone(caller.inner_calls());
         let entered = enter(&of_caller, caller)?;
 
-        let runs_to_end = on_lost == OnLost::Finish;
+        let runs_to_end = settings.on_lost == OnLost::Finish;
         let outer = if runs_to_end { None } else { Some(Arc::clone(&of_caller)) };
         let body = Body {
             lease: Arc::clone(&caller.lease),
@@ -48,7 +51,15 @@ impl Reentry {
             outlasts_shutdown: runs_to_end || caller.outlasts_shutdown,
         };
 
-        Ok(Self { body, of_caller, runs_to_end, entered: runs_to_end.then_some(entered), turn })
+        Ok(Self {
+            body,
+            of_caller,
+            runs_to_end,
+            delays_release: settings.delays_release,
+            reports_loss: settings.reports_loss,
+            entered: runs_to_end.then_some(entered),
+            turn,
+        })
     }
 
     /// Keeps a caller's lock for a task that may outlive the caller. Returns `None` if the caller
@@ -62,6 +73,8 @@ impl Reentry {
             body,
             of_caller: calls,
             runs_to_end: false,
+            delays_release: false,
+            reports_loss: false,
             entered: Some(entered),
             turn: None,
         })

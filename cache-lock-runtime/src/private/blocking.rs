@@ -3,7 +3,7 @@
 
 use crate::{
     api::{
-        acquire::Access, blocking::BlockingGuard, body::Guards, guard::UnfencedGuard,
+        acquire::Access, blocking::BlockingGuard, guard::UnfencedGuard, guards::Guards,
         manager::LockManager, shared::SharedGuard,
     },
     types::{error::LockError, key::LockKey, options::LockOptions},
@@ -64,5 +64,6 @@ pub fn hold_to_end<G: Guards, T>(guard: &BlockingGuard<G>, body: impl FnOnce() -
 
 /// Releases a lock after its body has ended.
 pub fn release<G: Guards>(guard: BlockingGuard<G>) {
+    // A plain `fn` has `on_lost = "finish"`, so no loss replaces its value.
     guard.finish();
 }

@@ -9,7 +9,7 @@ use super::{
     outcome::{Delivery, Failure, Outcome, describe_panic},
 };
 use crate::{
-    api::body::Guards,
+    api::guards::Guards,
     driver::Driver,
     engine::{reentry::Reentry, scope},
     types::{
@@ -65,6 +65,10 @@ impl<R: Send> Receiver for Caller<R> {
 
     fn has_oldest_left(&self) -> bool {
         self.slot.as_ref().is_some_and(|slot| Arc::strong_count(slot) == 1)
+    }
+
+    fn is_error(&self, value: &R) -> bool {
+        (self.error_of)(value).is_some()
     }
 
     fn deliver(&mut self, outcome: Outcome<R>) {

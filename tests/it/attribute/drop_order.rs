@@ -74,7 +74,7 @@ async fn receivers_are_dropped_under_lock() {
     assert_eq!(of.log.take(), ["self dropped, held: true"]);
 }
 
-#[cache_lock(prefix = "witness", with = locks)]
+#[cache_lock(prefix = "witness", with = locks, on_drop = "cancel")]
 async fn waits_for_ever(
     _a: Witness,
     (b, _): (Witness, Witness),

@@ -1,13 +1,16 @@
 //! `hold_at_least`: a lock stays taken for a minimum time, however short its section is.
 
-use std::{cell::Cell, pin::pin, time::Duration};
+use std::{cell::Cell, future::pending, pin::pin, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockManager, LockOptions, OnLost, ReleaseOutcome, cache_lock,
 };
 use futures_util::future::join_all;
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
-use tokio::time::{Instant, interval, sleep};
+use tokio::{
+    sync::Notify,
+    time::{Instant, interval, sleep},
+};
 
 use crate::common::{
     monitor::Monitor,
@@ -36,7 +39,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 on_each_store!(
     lock_is_taken_after_its_section,
     lock_is_taken_after_guard_was_dropped,
-    lock_is_taken_after_shutdown_inside_its_section,
+    lock_is_taken_after_shutdown_that_cancels_no_body,
+    job_that_a_shutdown_cancels_is_freed,
 );
 
 async fn lock_is_taken_after_its_section(store: TestStore) {
@@ -58,23 +62,53 @@ async fn lock_is_taken_after_guard_was_dropped(store: TestStore) {
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
 }
 
-/// The job has begun in each case, so no other process may run it again.
-async fn lock_is_taken_after_shutdown_inside_its_section(store: TestStore) {
-    let (once, there) = (PATIENT.hold_at_least(HOUR), store.manager().await);
-    for (key, on_lost) in [("finished", OnLost::Finish), ("cancelled", OnLost::Cancel)] {
-        let (here, started) = (store.manager().await, tokio::sync::Notify::new());
-        let body = async |lock: &LockGuard| {
+async fn job_that_a_shutdown_cancels_is_freed(store: TestStore) {
+    let there = store.manager().await;
+
+    for is_polled in [true, false] {
+        let here = store.manager().await;
+        let started = Notify::new();
+        let body = async |_: &LockGuard| {
             started.notify_one();
-            lock.lost().await
+            pending::<()>().await;
         };
-        let options = once.on_lost(on_lost);
-        let (outcome, ()) = tokio::join!(here.run(key, &options, body), async {
-            started.notified().await;
+
+        let mut call = pin!(here.run("job", &const { PATIENT.hold_at_least(HOUR) }, body));
+        tokio::select! {
+            ended = &mut call => panic!("the call has ended: {ended:?}"),
+            () = started.notified() => {}
+        }
+
+        if is_polled {
+            let (outcome, ()) = tokio::join!(call, here.shutdown());
+            assert!(outcome.expect_err("it is cancelled").is_lost());
+        } else {
             here.shutdown().await;
-        });
-        assert_eq!(outcome.is_ok(), on_lost == OnLost::Finish, "{outcome:?}");
-        assert_kept(&there, key).await;
+        }
+        release(there.acquire("job", &PATIENT.timeout(ms(20_000))).await.expect("it is freed"))
+            .await;
     }
+}
+
+/// The job may have finished in each case, so no other process may run it again.
+async fn lock_is_taken_after_shutdown_that_cancels_no_body(store: TestStore) {
+    let once = PATIENT.hold_at_least(HOUR);
+    let there = store.manager().await;
+
+    let here = store.manager().await;
+    let started = Notify::new();
+    let body = async |lock: &LockGuard| {
+        started.notify_one();
+        lock.lost().await
+    };
+    let finish = once.on_lost(OnLost::Finish);
+    let (outcome, ()) = tokio::join!(here.run("finished", &finish, body), async {
+        started.notified().await;
+        here.shutdown().await;
+    });
+    outcome.expect("it runs to its end");
+    assert_kept(&there, "finished").await;
+
     let here = store.manager().await;
     let _guard = here.acquire("guard", &once).await.expect("free");
     here.shutdown().await;

@@ -2,6 +2,7 @@
 
 mod endings;
 mod false_alarms;
+mod reported;
 
 use std::time::Duration;
 
@@ -59,10 +60,9 @@ async fn eviction_is_counted_and_explained() {
     let body = async |_: &LockGuard| {
         server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
         eventually("the lock is evicted", || server.cli(&["EXISTS", "job"]) == "0").await;
-        7
     };
 
-    assert_eq!(locks.run("job", &LockOptions::new(), body).await.expect("its value stays"), 7);
+    assert!(locks.run("job", &LockOptions::new(), body).await.expect_err("it is gone").is_lost());
 
     assert_eq!(locks.stats().lost, 1);
     let [warning] = &warnings(&log)[..] else { panic!("{:?}", warnings(&log)) };
@@ -79,10 +79,10 @@ async fn each_loss_counts_but_few_are_logged() {
     let lose_one = || locks.run("job", &PATIENT, async |_| server.cli(&["DEL", "job"]));
 
     for _ in 0..100 {
-        lose_one().await.expect("it is free");
+        lose_one().await.expect_err("it is lost");
     }
     sleep(Duration::from_secs(10)).await;
-    lose_one().await.expect("it is free");
+    lose_one().await.expect_err("it is lost");
 
     assert_eq!(locks.stats().lost, 101);
     let unlogged =

@@ -11,7 +11,7 @@ use std::{
 };
 
 use cache_lock::{
-    LockError, LockGuard, LockKey, LockManager, LockOptions, LostReason, OnLost, cache_lock,
+    LockError, LockGuard, LockKey, LockManager, LockOptions, LostReason, OnDrop, OnLost, cache_lock,
 };
 use test_support::{
     Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP, wait_until,
@@ -65,7 +65,7 @@ async fn body_that_runs_is_cancelled(store: TestStore) {
                 started.store(true, Ordering::SeqCst);
                 std::future::pending::<()>().await;
             };
-            locks.run("job", &PATIENT, body).await
+            locks.run("job", &PATIENT.on_drop(OnDrop::Cancel), body).await
         }
     });
     eventually("the body runs", || started.load(Ordering::SeqCst)).await;

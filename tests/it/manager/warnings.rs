@@ -54,7 +54,14 @@ async fn dropped_body_is_reported_once_for_each_prefix() {
     let warnings = warnings(&log, "body_dropped");
     let keys = Vec::from_iter(warnings.iter().map(|warning| warning.field("key")));
     assert_eq!(keys, ["stock:1", "group", "set:1", "gate", "JOB_1"]);
-    assert!(warnings[0].message().contains("can arrive after the release; add `on_drop"));
+    for words in
+        ["stays held for 1 s", "`on_drop = \"finish\"`", "`lock.fenced`", "`on_drop = \"cancel\"`"]
+    {
+        assert!(warnings[0].message().contains(words), "{words}");
+    }
+
+    // A permit has no delay.
+    assert!(warnings[3].message().contains("can arrive after the release; add `on_drop"));
 }
 
 async fn harmless_or_intended_drop_is_not_reported() {
@@ -67,6 +74,7 @@ async fn harmless_or_intended_drop_is_not_reported() {
     disconnect!(prefix = "b", on_drop = "cancel", combine = items, options = PATIENT);
     disconnect!(prefix = "c", on_drop = "finish");
     disconnect!(prefix = "d", read);
+    disconnect!(prefix = "e", on_drop = "delay");
 
     let guard = locks.lock("taken").await.expect("it is free");
     disconnect!(prefix = "taken");

@@ -5,7 +5,7 @@ use crate::common::store::guarded;
 
 on_each_store!(enclosing_lock_is_kept_until_the_body_ends);
 
-#[cache_lock(prefix = "user", with = job.locks, options = PATIENT)]
+#[cache_lock(prefix = "user", on_drop = "cancel", with = job.locks, options = PATIENT)]
 async fn as_user(job: Arc<Job>, call: Call) -> Done {
     call.await
 }

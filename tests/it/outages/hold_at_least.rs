@@ -99,7 +99,7 @@ async fn lost_record_causes_a_warning() {
     let log = Log::record();
     let (server, _proxy, locks) = warm_behind_proxy().await;
 
-    locks.run("job", &ONCE, async |_| server.cli(&["DEL", "job"])).await.expect("it is free");
+    locks.run("job", &ONCE, async |_| server.cli(&["DEL", "job"])).await.expect_err("it is lost");
 
     assert_eq!(warnings(&log), 1);
 }

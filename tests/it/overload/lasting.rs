@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockManager, LockOptions, cache_lock};
+use cache_lock::{LockError, LockManager, LockOptions, OnDrop, cache_lock};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -20,6 +20,7 @@ simulated! {
         limit_keeps_the_capacity,
         without_a_limit_few_are_served_and_the_log_says_why,
         shorter_timeout_keeps_the_capacity,
+        overload_is_reported_although_each_drop_pauses_the_key,
         rare_late_drops_are_no_overload,
         calls_count_until_their_group_starts,
         calls_of_a_member_count_until_their_results_arrive;
@@ -159,7 +160,7 @@ async fn limit_keeps_the_capacity(store: TestStore) {
 async fn without_a_limit_few_are_served_and_the_log_says_why(store: TestStore) {
     for kind in [Kind::Plain, Kind::Finish, Kind::Combine, Kind::Fleet] {
         let log = Log::record();
-        let report = overload(&store, kind, 1, OPTIONS).await;
+        let report = overload(&store, kind, 1, OPTIONS.on_drop(OnDrop::Cancel)).await;
 
         assert!(report.served < 0.2);
         assert!(has_warned(&log), "{kind:?}");
@@ -172,6 +173,18 @@ async fn shorter_timeout_keeps_the_capacity(store: TestStore) {
 
     assert!(overload(&store, Kind::Plain, 4, options).await.served >= 0.9);
     assert!(!has_warned(&log));
+}
+
+async fn overload_is_reported_although_each_drop_pauses_the_key(store: TestStore) {
+    let log = Log::record();
+    let locks = store.manager().await;
+
+    let start = Instant::now();
+    while !has_warned(&log) {
+        assert!(start.elapsed() < ms(30_000), "the log has no warning");
+        tokio::spawn(timeout(CLIENT_TIMEOUT, Kind::Plain.call(locks.clone(), OPTIONS)));
+        sleep(BODY / 10).await;
+    }
 }
 
 async fn rare_late_drops_are_no_overload(store: TestStore) {

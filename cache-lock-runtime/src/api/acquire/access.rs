@@ -1,10 +1,14 @@
 //! What a caller requests: the kind of lock, and whether it needs a fencing token.
 
 use crate::{
-    api::body::{self, Guards},
+    api::{
+        body,
+        guards::{Guards, leases},
+    },
     types::{
         error::LockError,
         kind::{Lane, LockKind, MAX_PERMITS},
+        options::{OnLost, Settings},
     },
 };
 
@@ -18,6 +22,8 @@ pub(crate) struct Access {
     pub(super) fenced: bool,
     /// The guard ends with a body, so the call may be reentrant.
     pub(super) is_for_body: bool,
+    /// The body is synchronous, so nothing can cancel it.
+    is_blocking: bool,
 }
 
 impl Access {
@@ -26,7 +32,7 @@ impl Access {
     pub(crate) const READ: Self = Self { lane: Lane::Read, ..Self::UNFENCED };
 
     pub(crate) const fn exclusive(fenced: bool) -> Self {
-        Self { lane: Lane::Exclusive, permits: 0, fenced, is_for_body: false }
+        Self { lane: Lane::Exclusive, permits: 0, fenced, is_for_body: false, is_blocking: false }
     }
 
     pub(crate) fn permit(permits: usize) -> Result<Self, LockError> {
@@ -46,6 +52,22 @@ impl Access {
         Self { is_for_body: true, ..self }
     }
 
+    pub(crate) const fn for_blocking_body(self) -> Self {
+        Self { is_blocking: true, ..self.for_body() }
+    }
+
+    /// Overrides the settings that do not apply to this kind of access.
+    pub(super) fn restrict(self, settings: &mut Settings) {
+        // A reader writes nothing, and permits never keep two writers apart. A guard or a flight is
+        // not known to be cut off in a write that the next holder depends on.
+        if self.lane.is_shared() || !self.is_for_body {
+            settings.delays_release = false;
+        }
+        if self.is_blocking {
+            settings.on_lost = OnLost::Finish;
+        }
+    }
+
     /// The last step of an acquisition. From here on, `hold_at_least` applies. If it applied
     /// earlier, a refused or dropped call would keep the lock for a job that has not run.
     pub(crate) fn begin(self, guards: &impl Guards) -> Result<(), LockError> {
@@ -55,7 +77,7 @@ impl Access {
             body::commit(guards)?;
         }
 
-        for lease in body::leases(guards) {
+        for lease in leases(guards) {
             lease.begin();
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, future::pending, panic::AssertUnwindSafe, pin::pin};
 
-use cache_lock::{LockGuard, LockManager, LockOptions, SingleFlight};
+use cache_lock::{LockGuard, LockManager, LockOptions, OnDrop, SingleFlight};
 use futures_util::FutureExt as _;
 use test_support::{LONG_LEASE, RedisServer};
 use tokio::time::{sleep, timeout};
@@ -20,6 +20,7 @@ simulated! {
 }
 
 const KEY: &str = "seat";
+const CANCEL: LockOptions = PATIENT.on_drop(OnDrop::Cancel);
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -246,12 +247,12 @@ impl Case {
                     drop(locks.single_flight(KEY, &SingleFlight::new(), compute).await);
                 }
                 Kind::ReentrantBody => {
-                    let options = LockOptions::new().reentrant(true);
+                    let options = CANCEL.reentrant(true);
                     let outer =
                         async |_: &LockGuard| locks.run(KEY, &options, async |_| body.await).await;
                     drop(locks.run(KEY, &options, outer).await);
                 }
-                _ => drop(locks.run(KEY, &PATIENT, async |_| body.await).await),
+                _ => drop(locks.run(KEY, &CANCEL, async |_| body.await).await),
             }
         };
 

@@ -1,0 +1,20 @@
+//! When the lock of a body that was cut off is released.
+
+/// When the lock is released if a body is cut off, because its call is dropped or the manager shuts
+/// down.
+///
+/// The body is dropped at once in either case. To let it complete, use the attribute's
+/// `on_drop = "finish"`, or spawn the call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub enum OnDrop {
+    /// The lock stays held for one more second, so that a write that the body has already sent
+    /// arrives before the next holder starts.
+    ///
+    /// There is no delay for a reader, a permit or a leader's term, or if the body has called
+    /// `LockGuard::fenced` or `LockGuard::transaction`.
+    #[default]
+    Delay,
+    /// The lock is released at once. Use it for a body that writes nothing.
+    Cancel,
+}
