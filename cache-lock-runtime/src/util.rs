@@ -6,6 +6,8 @@ pub(crate) mod clock;
 pub(crate) mod escaped;
 #[cfg(feature = "serde")]
 pub(crate) mod fingerprint;
+#[cfg(feature = "serde")]
+pub(crate) mod json_error;
 pub(crate) mod log;
 pub(crate) mod mutex;
 pub(crate) mod number_hasher;
