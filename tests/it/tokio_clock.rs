@@ -10,7 +10,7 @@ use test_support::{RedisServer, wait_until};
 use tokio::{
     runtime::{Builder, Handle},
     task::spawn_blocking,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::common::poll::assert_pending;
@@ -41,6 +41,18 @@ async fn lease_is_renewed_while_another_manager_waits_for_an_hour() {
     assert!(result.expect_err("held").is_contended());
     assert_eq!(start.elapsed(), HOUR);
     assert!(!held.is_lost());
+}
+
+#[tokio::test(start_paused = true)]
+async fn lock_delay_follows_paused_clock() {
+    let _clock = use_tokio_clock();
+    let locks = LockManager::in_memory();
+    let options = LockOptions::new();
+
+    let call = locks.run("job", &options, async |_| sleep(2 * HOUR).await);
+    timeout(HOUR, call).await.expect_err("it is dropped");
+
+    assert_eq!(locks.lock("job").await.expect("released").waited(), Duration::from_secs(1));
 }
 
 #[tokio::test(start_paused = true)]
