@@ -83,6 +83,64 @@ async fn passwords_appear_nowhere() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn password_in_the_place_of_the_user_appears_nowhere() {
+    let log = Log::record();
+    let start = || RedisServer::builder().user("app", PASSWORD, "~* +@all").start();
+    let servers = [start(), start()];
+    let sentinel = RedisServer::builder().sentinel_of(&servers[0], 1).start();
+    let [first, second] = servers.each_ref().map(|server| format!("127.0.0.1:{}", server.port()));
+
+    let plain = format!("redis://{IN_URL}:app@{first}/");
+    let behind_sentinel = sentinel.sentinel_url(&plain);
+    for url in [
+        format!("{behind_sentinel}&sentinelUsername={IN_URL}&sentinelPassword=app"),
+        format!("redis-cluster://{IN_URL}:app@{first}?node={second}"),
+        format!("redis-quorum://{IN_URL}:app@{first}?node={second}"),
+        format!("{}?user={IN_URL}&pass=app", servers[0].unix_url()),
+        behind_sentinel,
+        plain,
+    ] {
+        assert_error_secret(&LockManager::connect(&url).await.expect_err(&url));
+
+        let locks = LockManager::builder().connect_lazy(&url).expect(&url);
+        assert_error_secret(&locks.acquire("hall", &ONCE).await.expect_err(&url));
+        assert_secret(&format!("{locks:?} {:?}", locks.server()));
+    }
+
+    for record in log.matching(|_| true) {
+        assert_secret(&format!("{record:?}"));
+    }
+}
+
+/// It is refused before any lookup, which would send the password to a name server.
+#[tokio::test]
+async fn encoded_login_in_the_place_of_a_host_is_refused() {
+    let once = format!("app%3A{IN_URL}%40127.0.0.1:1");
+    let twice = once.replace('%', "%25");
+
+    for host in [&once, &twice, &format!("app%3a{IN_URL}")] {
+        for url in [
+            format!("redis://{host}"),
+            format!("redis-cluster://{host}"),
+            format!("redis-cluster://127.0.0.1:1?node={host}"),
+            format!("redis-quorum://{host}?node=127.0.0.1:2"),
+            format!("redis-quorum://127.0.0.1:2?node={host}"),
+            format!("redis-sentinel://{host}?sentinelServiceName=main"),
+            format!("redis-sentinel://127.0.0.1:1?sentinelServiceName=main&node={host}"),
+            format!("unix://{host}/no/socket"),
+        ] {
+            assert_error_secret(&LockManager::builder().connect_lazy(&url).expect_err(&url));
+        }
+    }
+
+    let client = redis::Client::open(format!("redis://{once}")).expect("redis-rs accepts it");
+    let connected = LockManager::builder().connect_to(client.get_connection_info()).await;
+    let error = connected.expect_err("it has no host");
+    assert_error_secret(&error);
+    assert!(error.to_string().contains("USER:PASSWORD@host"), "{error}");
+}
+
 #[cfg(feature = "tls")]
 #[test]
 fn tls_settings_without_tls_get_a_warning() {

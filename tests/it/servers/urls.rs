@@ -119,6 +119,13 @@ fn restart_wait_is_read_like_any_other_duration() {
 }
 
 #[tokio::test]
+async fn variable_in_the_place_of_the_port_is_named() {
+    for url in ["redis://127.0.0.1:${PORT}", "redis-cluster://:hunter2@127.0.0.1:$PORT/"] {
+        assert!(refusal(url).await.contains("unexpanded variable"), "{url}");
+    }
+}
+
+#[tokio::test]
 async fn sharded_takes_true_or_false() {
     assert!(refusal("redis://127.0.0.1:1/?sharded=perhaps").await.contains("`sharded=true`"));
 }

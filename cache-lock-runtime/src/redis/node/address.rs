@@ -1,6 +1,6 @@
 //! Where a server is, and how to log in to it.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use redis::{ConnectionAddr, ConnectionInfo};
 
@@ -46,6 +46,12 @@ impl Address {
             has_escapes: false,
             lookups: Lookups::default(),
         };
+
+        if address.host().is_some_and(is_percent_encoded) {
+            let message = "the URL's host contains a `%`; encode only the user and the password, \
+                           and not the `:` and `@` of `USER:PASSWORD@host`";
+            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+        }
 
         // Such a host is never reached, and its lookup must not carry a password.
         if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } =
@@ -146,7 +152,8 @@ impl Address {
         self.info.addr() == other.info.addr()
     }
 
-    /// The address as a URL without a password.
+    /// The address as a URL without a login. The user is left out too, since it may have been
+    /// swapped with the password.
     pub(crate) fn name(&self) -> String {
         let settings = self.info.redis_settings();
         let address = self.info.addr();
@@ -165,16 +172,16 @@ impl Address {
             _ => redacted(&without_credentials(address.to_string())),
         };
 
-        // A user without a password is not sent, and is probably a password whose colon was
-        // forgotten.
-        let user = settings.username().filter(|_| settings.password().is_some());
-        let user = user.map(|user| format!("{user}@")).unwrap_or_default();
-
         match settings.db() {
-            0 => format!("{scheme}://{user}{address}"),
-            db => format!("{scheme}://{user}{address}/{db}"),
+            0 => format!("{scheme}://{address}"),
+            db => format!("{scheme}://{address}/{db}"),
         }
     }
+}
+
+/// Such a host may include a login. A valid host has a `%` only before the zone of an IPv6 address.
+fn is_percent_encoded(host: &str) -> bool {
+    host.split_once('%').is_some_and(|(start, _)| start.parse::<Ipv6Addr>().is_err())
 }
 
 /// With one slash too many, `unix://:password@/path` has its password in the path. So has a path

@@ -88,6 +88,9 @@ pub(super) fn syntax_error(url: &str, error: ParseError) -> &'static str {
         ParseError::EmptyHost => {
             "it has no host, a password lacks the `@` after it, or an IPv6 address lacks its brackets"
         }
+        ParseError::InvalidPort if written_address(url).contains(":$") => {
+            "its port looks like an unexpanded variable"
+        }
         ParseError::InvalidPort => {
             "its port is not a number up to 65535, a password lacks the `@` after it, or an IPv6 address lacks its brackets"
         }

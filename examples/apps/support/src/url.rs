@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The URL of a server. `Display` and `Debug` omit its password.
+/// The URL of a server. `Display` and `Debug` omit its user and password.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ServerUrl(String);
 
@@ -30,7 +30,7 @@ impl From<String> for ServerUrl {
 
 impl fmt::Display for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&without_password(&self.0))
+        f.write_str(&without_login(&self.0))
     }
 }
 
@@ -40,19 +40,22 @@ impl fmt::Debug for ServerUrl {
     }
 }
 
-/// `url` without its password, and without its query, which can hold secrets too. A user without a
-/// password is left out: it is likely a password whose colon was forgotten.
-fn without_password(url: &str) -> String {
+/// `url` without its login, and without its query, which can hold secrets too. The user is left out
+/// because it may have been swapped with the password.
+fn without_login(url: &str) -> String {
     let (scheme, rest) = match url.split_once("://") {
         Some((scheme, rest)) => (format!("{scheme}://"), rest),
         None => (String::new(), url),
     };
     // A password that is not percent-encoded may hold any separator, so the last `@` counts.
-    let (user, place) = match rest.rsplit_once('@') {
-        Some((credentials, place)) => (credentials.split_once(':').map(|(user, _)| user), place),
-        None => (None, rest),
-    };
+    let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     let place = place.split(['?', '#']).next().unwrap_or_default();
+
+    // That `@` may belong to a password in the query, and an encoded login has no `@` at all.
+    if (login.contains('?') && login.contains('=')) || place.contains('%') {
+        return format!("{scheme}..");
+    }
+
     // What follows a colon is a port, or else a password that lacks its `@`.
     let hosts = place.split('/').next().unwrap_or_default();
     let is_port =
@@ -60,15 +63,12 @@ fn without_password(url: &str) -> String {
     if scheme != "unix://" && !hosts.starts_with('[') && !hosts.split(',').all(is_port) {
         return format!("{scheme}..");
     }
-    match user {
-        Some(user) if !user.is_empty() => format!("{scheme}{user}@{place}"),
-        _ => format!("{scheme}{place}"),
-    }
+    format!("{scheme}{place}")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::without_password;
+    use super::without_login;
 
     #[test]
     fn no_part_of_a_password_is_left() {
@@ -78,17 +78,21 @@ mod tests {
             ("redis://secret@host", "redis://host"),
             ("secret@host", "host"),
             ("mongodb://secret@a:1,b:2/db", "mongodb://a:1,b:2/db"),
-            ("redis://ann:secret@host/1", "redis://ann@host/1"),
-            ("rediss://ann:se/cr:et@2@host", "rediss://ann@host"),
-            ("redis://ann:sec?ret#@host", "redis://ann@host"),
-            ("mongodb://ann:secret@a:1,b:2/db?x=secret", "mongodb://ann@a:1,b:2/db"),
-            ("ann:secret@host", "ann@host"),
+            ("redis://ann:secret@host/1", "redis://host/1"),
+            ("rediss://ann:se/cr:et@2@host", "rediss://host"),
+            ("redis://ann:sec?ret#@host", "redis://host"),
+            ("mongodb://ann:secret@a:1,b:2/db?x=secret", "mongodb://a:1,b:2/db"),
+            ("ann:secret@host", "host"),
             ("unix:///run/redis.sock?pass=secret", "unix:///run/redis.sock"),
             ("mongodb://ann:secret127.0.0.1:27017/", "mongodb://.."),
             ("ann:secret", ".."),
+            ("redis://secret:ann@host", "redis://host"),
+            ("redis://ann%3Asecret%40host:6379", "redis://.."),
+            ("redis%3A%2F%2F%3Asecret%40host", ".."),
+            ("redis-sentinel://host?sentinelPassword=sec@ret", "redis-sentinel://.."),
             ("redis://[::1]:6379/", "redis://[::1]:6379/"),
         ] {
-            assert_eq!(without_password(url), shown);
+            assert_eq!(without_login(url), shown);
         }
     }
 }

@@ -56,9 +56,9 @@ fn it_does_not_start_without_a_secret_or_with_a_weak_one() {
 fn an_unreachable_configured_server_is_an_error() {
     let secret = ("BOOKING_JWT_SECRET", SECRET);
     let text = refusal(&booking(&["--redis", "redis://ann:hunter2@127.0.0.1:1/"], &[secret]));
-    assert!(text.contains("redis://ann@127.0.0.1:1") && !text.contains("hunter2"), "{text}");
+    assert!(text.contains("redis://127.0.0.1:1") && !text.contains("hunter2"), "{text}");
     let text = refusal(&booking(&["--mongodb", "mongodb://ann:hunter2@127.0.0.1:1/"], &[secret]));
-    assert!(text.contains("mongodb://ann@127.0.0.1:1") && !text.contains("hunter2"), "{text}");
+    assert!(text.contains("mongodb://127.0.0.1:1") && !text.contains("hunter2"), "{text}");
 }
 
 /// The signal races with the start of the server, so the test makes several attempts.

@@ -23,10 +23,10 @@ fn an_unreachable_server_is_named_without_its_password() {
     let address = dead.local_addr().expect("it is bound").to_string();
     drop(dead);
     let redis = format!("redis://ann:hush@{address}/1");
-    let shown = format!("redis://ann@{address}/1");
+    let shown = format!("redis://{address}/1");
     assert_one_sentence(&hostel(&["--redis", &redis]), &["Redis", &shown]);
     let mongodb = format!("mongodb://ann:hush@{address}/");
-    let shown = format!("mongodb://ann@{address}/");
+    let shown = format!("mongodb://{address}/");
     assert_one_sentence(&hostel(&["--mongodb", &mongodb]), &["MongoDB", &shown]);
     let recover = ["recover", "--redis", &redis, "--mongodb", &mongodb, "--database", "d"];
     assert_one_sentence(&hostel(&recover), &["cannot be used"]);

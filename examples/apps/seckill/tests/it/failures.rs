@@ -30,7 +30,7 @@ fn an_unreachable_redis_is_named_without_its_password() {
     let silent_address = silent.local_addr().expect("it is bound").to_string();
     for address in [dead, silent_address] {
         let url = format!("redis://ann:hush@{address}/1");
-        let shown = format!("redis://ann@{address}/1");
+        let shown = format!("redis://{address}/1");
         assert_one_sentence(&seckill(&["--redis", &url]), &["Redis", &shown]);
         assert_one_sentence(&seckill(&["--redis", &url, "--json"]), &["Redis", &shown]);
     }
@@ -40,14 +40,14 @@ fn an_unreachable_redis_is_named_without_its_password() {
 #[test]
 fn mongodb_without_its_driver_is_rejected_with_a_hint() {
     let output = seckill(&["--mongodb", "mongodb://ann:hush@127.0.0.1/"]);
-    assert_one_sentence(&output, &["mongodb://ann@127.0.0.1/", "`--features mongodb`"]);
+    assert_one_sentence(&output, &["mongodb://127.0.0.1/", "`--features mongodb`"]);
 }
 
 #[cfg(all(feature = "mongodb", not(feature = "srv")))]
 #[test]
 fn an_srv_url_without_dns_support_is_rejected_with_a_hint() {
     let output = seckill(&["--mongodb", "mongodb+srv://ann:hush@cluster.example.org/"]);
-    assert_one_sentence(&output, &["mongodb+srv://ann@cluster.example.org/", "`--features srv`"]);
+    assert_one_sentence(&output, &["mongodb+srv://cluster.example.org/", "`--features srv`"]);
 }
 
 #[cfg(feature = "mongodb")]
@@ -57,7 +57,7 @@ fn an_unreachable_mongodb_is_named_without_its_password() {
     let silent_address = silent.local_addr().expect("it is bound").to_string();
     for address in [dead, silent_address] {
         let url = format!("mongodb://ann:hush@{address}/");
-        let shown = format!("mongodb://ann@{address}/");
+        let shown = format!("mongodb://{address}/");
         assert_one_sentence(&seckill(&["--mongodb", &url]), &["MongoDB", &shown]);
     }
 }

@@ -90,7 +90,7 @@ fn an_error_is_reported_in_one_sentence() {
     let redis = format!("redis://ann:hush@{dead}/");
     let mongodb = format!("mongodb://ann:hush@{dead}/");
     for (arguments, part) in [
-        (vec!["--redis", &redis, "--mongodb", &mongodb], format!("Redis at redis://ann@{dead}/")),
+        (vec!["--redis", &redis, "--mongodb", &mongodb], format!("Redis at redis://{dead}/")),
         (vec!["--redis", &redis], "also give --mongodb".to_owned()),
         (vec!["--mongodb", &mongodb], "also give --redis".to_owned()),
         (vec!["--kill"], "--kill needs real processes".to_owned()),
