@@ -38,10 +38,14 @@ pub(crate) enum Error {
     Usage(String),
     #[error(transparent)]
     Lock(#[from] LockError),
-    #[error("cannot run `{}`: {error}", program.display())]
+    #[error("cannot run `{}`: {error}", shown::without_logins(&program.to_string_lossy()))]
     Command { program: OsString, error: io::Error },
     #[error("lock `{key}` was lost: {reason}; the command was terminated")]
     Lost { key: String, reason: LostReason },
+    #[error(
+        "lock `{key}` was lost before its release; the command has succeeded, but another job may have run at the same time, so check its result"
+    )]
+    SucceededButLost { key: String },
     #[error(transparent)]
     Server(#[from] BackendError),
     #[error("no majority of the quorum's servers can be read: {0}")]
@@ -81,7 +85,7 @@ impl Error {
             Self::Lock(error) => exit_code_of(error),
             Self::Command { error, .. } if error.kind() == io::ErrorKind::NotFound => NOT_FOUND,
             Self::Command { .. } => NOT_EXECUTABLE,
-            Self::Lost { .. } => LOST,
+            Self::Lost { .. } | Self::SucceededButLost { .. } => LOST,
             Self::Server(_)
             | Self::NoMajority(_)
             | Self::Node { .. }
@@ -111,7 +115,8 @@ impl Error {
 
 fn exit_code_of(error: &LockError) -> u8 {
     match error {
-        LockError::Contended { .. } => CONTENDED,
+        // A key without an expiry may never become free, and a cron job would be skipped for ever.
+        LockError::Contended { no_expiry: false, .. } => CONTENDED,
         LockError::InvalidKey { .. }
         | LockError::InvalidOption { .. }
         | LockError::InvalidName { .. } => USAGE,

@@ -6,6 +6,7 @@ mod command;
 mod duration;
 mod error;
 mod log;
+mod login;
 mod output;
 mod server;
 mod shown;

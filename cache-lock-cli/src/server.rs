@@ -3,7 +3,7 @@
 use cache_lock::{LockManager, LockManagerBuilder, private::warning};
 use clap::Args;
 
-use crate::error::Error;
+use crate::{error::Error, login::WithoutLogin};
 
 #[cfg(feature = "tls")]
 mod tls;
@@ -20,7 +20,7 @@ pub(crate) struct Server {
     #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
     pub(crate) redis: Option<String>,
     /// The namespace of the locks, as in the program's `LockManagerBuilder::namespace`
-    #[arg(long, global = true, env = "CACHE_LOCK_NAMESPACE", value_name = "NAME")]
+    #[arg(long, global = true, env = "CACHE_LOCK_NAMESPACE", value_name = "NAME", value_parser = WithoutLogin)]
     namespace: Option<String>,
     /// Prints JSON, including errors
     #[arg(long, global = true)]

@@ -10,17 +10,22 @@ pub(crate) fn address(host: &str, port: &str) -> String {
 
 /// Escapes a usage error, which quotes the arguments, and removes the password of a misplaced URL.
 pub(crate) fn usage_error(message: &str) -> String {
-    let mut message = message.trim().to_owned();
+    let message = without_logins(message.trim());
+    message.lines().map(|line| Escaped(line).to_string()).collect::<Vec<_>>().join("\n")
+}
+
+/// Where a text quotes a URL of the command line that may have a login, leaves only the scheme.
+pub(crate) fn without_logins(text: &str) -> String {
+    let mut text = text.to_owned();
     for argument in std::env::args_os() {
         let argument = argument.to_string_lossy();
         if let Some((_, rest)) = argument.split_once("://")
-            && rest.contains(['@', '='])
+            && rest.contains(['@', '=', '%'])
         {
-            message = message.replace(rest, "..");
+            text = text.replace(rest, "..");
         }
     }
-
-    message.lines().map(|line| Escaped(line).to_string()).collect::<Vec<_>>().join("\n")
+    text
 }
 
 /// One line of JSON, with the same characters escaped.

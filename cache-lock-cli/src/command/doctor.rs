@@ -25,6 +25,7 @@ use super::{
 use crate::{
     error::{Error, Warning},
     log,
+    login::WithoutLogin,
     output::{Output, SUCCESS},
     server::Server,
 };
@@ -56,7 +57,7 @@ pub(crate) struct Options {
     ignore: Vec<Problem>,
     /// The prefix of the test lock. Use one of your own prefixes if the user's ACL allows no
     /// others.
-    #[arg(long, default_value = "cache-lock")]
+    #[arg(long, default_value = "cache-lock", value_parser = WithoutLogin)]
     prefix: String,
     /// How many keys to scan for locks without an expiry, and to estimate the memory of fences
     /// from.

@@ -13,7 +13,7 @@ use self::{
     signals::Signals,
 };
 use crate::{
-    error::{Error, Warning},
+    error::{CONTENDED, Error, Warning},
     server::Server,
 };
 
@@ -33,13 +33,13 @@ mod watchdog_handle;
 pub(crate) async fn run(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     match connect_and_hold(server, options).await {
         Ok(ended) => Ok(ended.exit_code()),
-        Err(Error::Lock(error)) if error.is_contended() => {
+        Err(error) if error.exit_code() == CONTENDED => {
             let exit_code = options.conflict_exit_code;
             // With -n, a held lock is an expected result, which only the exit code reports.
             if options.nonblock {
                 return Ok(ExitCode::from(exit_code));
             }
-            Ok(Error::Lock(error).end_with(exit_code, server.json))
+            Ok(error.end_with(exit_code, server.json))
         }
         Err(error) => Err(error),
     }
@@ -60,7 +60,20 @@ async fn connect_and_hold(server: &Server, options: &Options) -> Result<Ended, E
 
     let ended = hold(&locks, signals, server, options, started).await;
     locks.shutdown().await;
+
+    if loss_replaces(&ended, &locks, options) {
+        return Err(Error::SucceededButLost { key: options.key.clone() });
+    }
     ended
+}
+
+/// Whether the command has succeeded, but the manager has counted the loss of its lock.
+///
+/// That includes a lease that has expired while `exec` was paused after the command's end. The
+/// watchdog knows that the command has ended in time, but only the release could have shown that
+/// the server still had the record.
+fn loss_replaces(result: &Result<Ended, Error>, locks: &LockManager, options: &Options) -> bool {
+    matches!(result, Ok(Ended::SUCCESS)) && options.needs_lock() && locks.stats().lost > 0
 }
 
 async fn connect(
@@ -110,12 +123,23 @@ async fn hold(
     let acquired = Instant::now();
 
     let setup = options.setup(lease, server.namespace());
-    let Finished { result, has_reported_loss } = run_job(setup, &guard, signals, server.json).await;
+    let Finished { result, has_reported_loss, is_unfinished } =
+        run_job(setup, &guard, signals, server.json).await;
+
+    // As after a crash, another machine may run a job that is still to be done.
+    let mut kept_until = acquired;
+    if is_unfinished {
+        mark_unused(&guard);
+    } else if result.is_ok() {
+        kept_until += options.hold_at_least;
+    }
 
     // A lost lock is released when its guard is dropped, which avoids a second message about the
     // same server.
-    let kept_until = if result.is_ok() { acquired + options.hold_at_least } else { acquired };
-    if !has_reported_loss && let Err(warning) = release(guard, options, kept_until).await {
+    if !has_reported_loss
+        && let Err(warning) = release(guard, options, kept_until).await
+        && !loss_replaces(&result, locks, options)
+    {
         warning.report(server.json);
     }
 
@@ -145,8 +169,7 @@ async fn run_job(setup: Setup, guard: &Guard, signals: Signals, json: bool) -> F
     match Job::prepare(setup, guard, signals, json) {
         Ok(job) => job.run().await,
         Err(error) => {
-            mark_unused(guard);
-            Finished { result: Err(error.into()), has_reported_loss: false }
+            Finished { result: Err(error.into()), has_reported_loss: false, is_unfinished: true }
         }
     }
 }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    login::WithoutLogin,
     output::{Output, SUCCESS},
     server::Server,
     stderr::note,
@@ -39,7 +40,7 @@ Exit codes:
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
     /// A glob that the server matches against the keys, such as `room:*`.
-    #[arg(default_value = "*")]
+    #[arg(default_value = "*", value_parser = WithoutLogin)]
     pattern: String,
     /// Also lists the locks of other libraries: all strings of up to 128 bytes that have an expiry
     /// or a fencing token. Some of them may not be locks.

@@ -4,6 +4,7 @@ use clap_mangen::Man;
 
 use crate::{
     error::Error,
+    login::WithoutLogin,
     output::{Output, SUCCESS},
 };
 
@@ -13,6 +14,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The command that the page is about [default: cache-lock itself]
+    #[arg(value_parser = WithoutLogin)]
     command: Option<String>,
 }
 

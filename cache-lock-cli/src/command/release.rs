@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     error::{Error, Warning},
+    login::WithoutLogin,
     output::{Output, SUCCESS},
     server::Server,
     stderr::note,
@@ -37,6 +38,7 @@ const UNCHANGED: u8 = 1;
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
     /// The key, such as `room:42`.
+    #[arg(value_parser = WithoutLogin)]
     key: String,
     /// Releases the lock even though another process holds it. Required.
     #[arg(long)]

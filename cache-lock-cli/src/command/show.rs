@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    login::WithoutLogin,
     output::{Output, SUCCESS},
     server::Server,
 };
@@ -42,6 +43,7 @@ The key has no expiry, so the lock stays held after its holder is gone. If nothi
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
     /// The key, such as `room:42`.
+    #[arg(value_parser = WithoutLogin)]
     key: String,
 }
 

@@ -38,6 +38,35 @@ fn taken_lock_has_an_exit_code() {
 }
 
 #[test]
+fn data_without_an_expiry_is_an_error_and_no_taken_lock() {
+    let redis = RedisServer::start();
+    redis.cli(&["SET", "text", "other data"]);
+    redis.cli(&["HSET", "hash", "other", "data"]);
+
+    for key in ["text", "hash"] {
+        for options in [
+            &["-n"][..],
+            &["-n", "-E", "0"],
+            &["-w", "50ms", "-E", "0"],
+            &["-n", "--no-token"],
+            &["-n", "--fair"],
+            &["-n", "--shared"],
+            &["-n", "--permits=2"],
+        ] {
+            let arguments = [&[key, "--json"], options].concat();
+            let output = exec(&redis.url(), &arguments, "echo ran").finish();
+
+            assert_eq!((output.code, &*output.stdout), (Some(69), ""), "{arguments:?}: {output:?}");
+            assert!(output.stderr.contains(r#"{"error":"#), "{arguments:?}: {output:?}");
+        }
+    }
+
+    // This is how another library holds a lock.
+    redis.cli(&["EXPIRE", "text", "3600"]);
+    assert_eq!(exec(&redis.url(), &["text", "-n"], "exit 0").finish().code, Some(75));
+}
+
+#[test]
 fn lock_is_free_after_the_command() {
     let redis = RedisServer::start();
     for _ in 0..3 {

@@ -12,6 +12,9 @@ use crate::{
     family::Family,
 };
 
+const SUCCEEDS_AT_USR1: &str =
+    "trap 'exit 0' USR1; echo \"process $$\"; while :; do sleep 0.05; done";
+
 #[test]
 fn command_ends_when_its_record_is_gone() {
     let redis = RedisServer::start();
@@ -150,6 +153,73 @@ fn loss_before_the_first_renewal_is_one_warning() {
 }
 
 #[test]
+fn loss_before_the_first_renewal_replaces_a_success() {
+    let redis = RedisServer::start();
+    let script = format!("redis-cli -p {} DEL job", redis.port());
+
+    for option in
+        ["--json", "--no-token", "--shared", "--permits=2", "--fair", "--hold-at-least=1h"]
+    {
+        let output = exec(&redis.url(), &["job", option], &script).finish();
+
+        assert_eq!(output.code, Some(76), "{option}: {output:?}");
+        assert_eq!(output.stderr.lines().count(), 1, "{option}: {output:?}");
+        assert!(output.stderr.contains("the command has succeeded"), "{option}: {output:?}");
+        assert_eq!(output.stderr.starts_with(r#"{"error":"#), option == "--json");
+    }
+
+    let output = exec(&redis.url(), &["job", "--on-lost=warn"], &script).finish();
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert_eq!(output.stderr.matches("lock `job` was lost").count(), 1, "{output:?}");
+}
+
+/// The command ends within the lease, but nothing shows that the record has lasted until then.
+#[test]
+fn pause_beyond_the_lease_replaces_a_success() {
+    let redis = RedisServer::start();
+    let command = exec(&redis.url(), &["job", "--expire", "6s"], SUCCEEDS_AT_USR1);
+    let process = command.wait_for_line("process ").parse().expect("a number");
+
+    test_support::freeze(command.process.id());
+    test_support::signal(process, "USR1");
+    test_support::wait_until("the lease expires", || redis.cli(&["EXISTS", "job"]) == "0");
+    command.process.signal("CONT");
+
+    let output = command.finish();
+    assert_eq!(output.code, Some(76), "{output:?}");
+    assert!(output.stderr.contains("the command has succeeded"), "{output:?}");
+}
+
+#[test]
+fn release_that_fails_is_no_loss() {
+    let redis = RedisServer::start();
+    let script = format!("redis-cli -p {} ACL SETUSER default -eval -evalsha", redis.port());
+
+    let output = exec(&redis.url(), &["job"], &script).finish();
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert!(output.stderr.contains("when its lease expires"), "{output:?}");
+}
+
+#[test]
+fn release_that_is_repeated_after_a_lost_reply_is_no_loss() {
+    let redis = RedisServer::start();
+    let proxy = Proxy::start(redis.port());
+    let command = exec(&redis.url_through(proxy.port()), &["job"], SUCCEEDS_AT_USR1);
+    let process = command.wait_for_line("process ").parse().expect("a number");
+
+    // The server must know the script, or the release would need the reply to its first request.
+    assert_eq!(exec(&redis.url(), &["other"], "exit 0").finish().code, Some(0));
+    proxy.set(Direction::Replies, Fault::Swallow);
+    test_support::signal(process, "USR1");
+    test_support::wait_until("the lock is released", || redis.cli(&["EXISTS", "job"]) == "0");
+    proxy.pass();
+
+    let output = command.finish();
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert!(!output.stderr.contains("was lost"), "{output:?}");
+}
+
+#[test]
 fn loss_that_a_broken_connection_hides_is_one_warning() {
     let redis = RedisServer::start();
     let resets_next = Arc::new(AtomicBool::new(false));
@@ -171,7 +241,7 @@ fn loss_that_a_broken_connection_hides_is_one_warning() {
 }
 
 #[test]
-fn expiry_after_the_command_has_ended_is_no_loss() {
+fn expiry_after_the_command_has_failed_is_not_reported() {
     let redis = RedisServer::start();
     let command =
         exec(&redis.url(), &["job", "--expire", "6s"], "echo \"process $$\"; exec sleep 600");

@@ -90,10 +90,10 @@ fn minimum_hold_that_is_not_confirmed_is_reported() {
     let command = hold(&redis.url(), &["--hold-at-least", "1h"]);
 
     redis.cli(&["ACL", "SETUSER", "default", "-eval", "-evalsha"]);
-    command.process.signal("HUP");
+    command.process.signal("USR1");
 
     let output = command.finish();
-    assert_eq!(output.code, Some(129));
+    assert_eq!(output.code, Some(138));
     assert_eq!(output.stderr.matches("is not confirmed").count(), 1, "{output:?}");
 }
 

@@ -104,6 +104,17 @@ fn ctrl_c_ends_the_command() {
 }
 
 #[test]
+fn ctrl_c_frees_the_lock_despite_hold_at_least() {
+    let redis = RedisServer::start();
+    let shell = Terminal::with_shell(&redis);
+    shell.type_in("$LOCK job --hold-at-least 1h -- sh -c 'echo inside; exec sleep 600'\n");
+    shell.wait_for("inside");
+    shell.type_in(CTRL_C);
+    shell.wait_for_code(130);
+    assert_eq!(try_lock(&redis.url()), Some(0));
+}
+
+#[test]
 fn ctrl_c_ends_the_script_that_runs_the_command() {
     let redis = RedisServer::start();
     let shell = Terminal::with_shell(&redis);

@@ -11,6 +11,7 @@ mod other_servers;
 mod output;
 mod quorum;
 mod release;
+mod secrets;
 mod shares;
 mod show;
 mod unreachable;

@@ -16,6 +16,8 @@ pub(super) enum Ended {
 }
 
 impl Ended {
+    pub(super) const SUCCESS: Self = Self::Code(0);
+
     pub(super) fn by(signal: Signal) -> Self {
         Self::Signal(signal as u8)
     }

@@ -3,12 +3,13 @@
 
 use std::{io, time::Duration};
 
-use cache_lock::{LostReason, private::mark_unused};
+use cache_lock::LostReason;
+use futures_util::FutureExt as _;
 use nix::{
     sys::signal::{Signal, killpg},
     unistd::getpgrp,
 };
-use tokio::time::sleep;
+use tokio::{task::yield_now, time::sleep};
 
 use super::{
     channel::{Order, Report, Setup},
@@ -38,12 +39,16 @@ pub(super) struct Job<'a> {
     /// INT has reached the command's process group directly.
     command_got_int: bool,
     exec_got_int: bool,
+    /// The command was not started, or was told to terminate although the lock was held.
+    is_cancelled: bool,
 }
 
 pub(super) struct Finished {
     pub(super) result: Result<Ended, Error>,
     /// The result or a warning says that the lock was lost.
     pub(super) has_reported_loss: bool,
+    /// The command was cancelled and has not succeeded, so `--hold-at-least` does not apply.
+    pub(super) is_unfinished: bool,
 }
 
 impl<'a> Job<'a> {
@@ -74,6 +79,7 @@ impl<'a> Job<'a> {
             is_ending: false,
             command_got_int: false,
             exec_got_int: false,
+            is_cancelled: false,
         })
     }
 
@@ -83,7 +89,11 @@ impl<'a> Job<'a> {
         let result = self.supervise().await;
 
         self.watchdog.dismiss();
+        self.note_late_signals().await;
         self.take_terminal_back(result.as_ref().ok().copied());
+
+        let is_cancelled = self.is_cancelled || self.command_got_int;
+        let is_unfinished = is_cancelled && !matches!(result, Ok(Ended::SUCCESS));
 
         let result = match result {
             _ if self.is_ending => Err(self.lost_error()),
@@ -93,7 +103,18 @@ impl<'a> Job<'a> {
 
         let has_warned = self.lost.is_some() && !self.setup.needs_lock;
         let has_reported_loss = has_warned || matches!(result, Err(Error::Lost { .. }));
-        Finished { result, has_reported_loss }
+        Finished { result, has_reported_loss, is_unfinished }
+    }
+
+    /// If all processes get a signal, as under systemd, the command may die of it before `exec` has
+    /// handled its own.
+    async fn note_late_signals(&mut self) {
+        // The runtime delivers signals only while this task is suspended.
+        yield_now().await;
+
+        while let Some(signal) = self.signals.next().now_or_never() {
+            self.is_cancelled |= numbers(TERMINATING).any(|other| other == signal);
+        }
     }
 
     /// After Ctrl-C, bash continues a script unless its current step dies of INT, as flock(1) does.
@@ -141,12 +162,12 @@ impl<'a> Job<'a> {
             Some(Report::Ready) => {}
             Some(Report::CtrlC) => self.command_got_int = true,
             Some(Report::CannotRun(errno)) => {
-                mark_unused(self.guard);
+                self.is_cancelled = true;
                 let program = self.setup.program.clone();
                 return Err(Error::Command { program, error: io::Error::from_raw_os_error(errno) });
             }
             Some(Report::TooLate) => {
-                mark_unused(self.guard);
+                self.is_cancelled = true;
                 return Err(self.lost_error());
             }
             Some(Report::Stopped(signal)) => {
@@ -156,6 +177,7 @@ impl<'a> Job<'a> {
             Some(Report::Ending) => self.is_ending = true,
             Some(Report::Ended(ended)) => return Ok(Some(ended)),
             None => {
+                self.is_cancelled = true;
                 self.watchdog.kill_orphans().await;
                 if !self.is_ending {
                     Warning::WatchdogKilled.report(self.json);
@@ -186,7 +208,8 @@ impl<'a> Job<'a> {
             Ok(Signal::SIGCONT) if self.setup.needs_lock && self.guard.is_lost() => {}
             Ok(Signal::SIGCONT) => self.resume(),
             Ok(named) if TERMINATING.contains(&named) => {
-                self.watchdog.send(&Order::Forward(signal))
+                self.is_cancelled = true;
+                self.watchdog.send(&Order::Forward(signal));
             }
             Ok(named) if FAULTS.contains(&named) => self.watchdog.send(&Order::Fault(signal)),
             _ => send_to_group(self.watchdog.group(), signal),

@@ -6,7 +6,7 @@ use cache_lock::LockOptions;
 use nix::unistd::Pid;
 
 use super::{channel::Setup, deadline::Timing, guard::Kind, terminal};
-use crate::duration::duration;
+use crate::{duration::duration, login::WithoutLogin};
 
 /// Runs a command while holding a lock, like flock(1) across machines
 ///
@@ -30,6 +30,7 @@ use crate::duration::duration;
 #[command(after_help = EXIT_CODES)]
 pub(crate) struct Options {
     /// The key of the lock. Commands with the same key take turns across all machines
+    #[arg(value_parser = WithoutLogin)]
     pub(super) key: String,
     /// Takes a read lock: shared commands run at the same time, but never beside an exclusive one.
     /// Unlike under flock(1), a waiting exclusive command keeps new shared ones out, so do not nest
@@ -46,7 +47,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["shared", "permits"])]
     fair: bool,
     /// A short text that `ls` and `show` report beside the holder, such as a job's name
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = WithoutLogin)]
     pub(super) label: Option<String>,
     /// Fails immediately, without a message, if the lock is held
     #[arg(short, long, conflicts_with = "wait")]
@@ -65,7 +66,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     expire: Option<Duration>,
     /// Holds the lock for at least this long, even if the command exits sooner. Use it for cron
-    /// jobs on machines whose clocks differ
+    /// jobs on machines whose clocks differ. It does not apply to a command that fails after
+    /// Ctrl-C, or after this program has received TERM, INT, HUP or QUIT
     #[arg(long, value_name = "TIME", default_value = "0s", hide_default_value = true, value_parser = duration)]
     pub(super) hold_at_least: Duration,
     /// Acquires the lock without a fencing token, and unsets CACHE_LOCK_TOKEN. Use it on servers
@@ -145,10 +147,10 @@ const EXIT_CODES: &str = "\
 Exit codes:
   the command's exit code, or 128 + N if signal N terminated it
   64   the command line is wrong
-  69   the server cannot be reached, or refuses the lock
+  69   the server cannot be reached, or refuses the lock, or the key holds other data
   71   a signal handler or the watchdog could not be set up
   75   the lock is held
-  76   the lock was lost, and the command was terminated
+  76   the lock was lost, and the command was terminated or had exited with 0
   126  the command cannot be executed
   127  the command was not found";
 
