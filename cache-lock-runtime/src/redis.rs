@@ -229,6 +229,10 @@ impl Store for RedisStore {
         self.link(key).locate(error)
     }
 
+    fn why_paused(&self) -> Option<BackendError> {
+        self.nodes.first.server.why_paused()
+    }
+
     fn watch(&self, key: &LockKey) {
         self.link(key).watch();
     }

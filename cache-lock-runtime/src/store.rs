@@ -85,6 +85,9 @@ pub(crate) trait Store: Debug + Send + Sync {
     /// Adds to an error which server has the key, if there are several.
     fn locate(&self, key: &LockKey, error: BackendError) -> BackendError;
 
+    /// The error with which the store refuses all acquisitions for now, as during a failover.
+    fn why_paused(&self) -> Option<BackendError>;
+
     /// Starts to listen for the pushes about a key, if the store has any.
     fn watch(&self, key: &LockKey);
 

@@ -18,6 +18,8 @@ mod network;
 mod quorum;
 mod secrets;
 mod sentinel;
+mod sentinel_pause;
+mod sentinel_planned;
 mod sentinel_reports;
 mod sharding;
 #[cfg(feature = "tls")]

@@ -199,6 +199,10 @@ impl Store for QuorumStore {
         error
     }
 
+    fn why_paused(&self) -> Option<BackendError> {
+        None
+    }
+
     fn watch(&self, _: &LockKey) {}
 
     fn status(&self) -> Status {

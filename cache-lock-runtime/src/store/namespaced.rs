@@ -129,6 +129,10 @@ impl Store for Namespaced<dyn Store> {
         self.inner.locate(&self.qualify(key), error)
     }
 
+    fn why_paused(&self) -> Option<BackendError> {
+        self.inner.why_paused()
+    }
+
     fn watch(&self, key: &LockKey) {
         self.inner.watch(&self.qualify(key));
     }

@@ -25,15 +25,15 @@ simulated! {
 }
 
 /// A sentinel that names a primary at epoch 1.
-struct Sentinel {
+pub(super) struct Sentinel {
     proxy: Proxy,
-    primary: Arc<AtomicU16>,
+    pub(super) primary: Arc<AtomicU16>,
     refuses: Arc<AtomicBool>,
 }
 
 impl Sentinel {
     /// `backing` executes its other commands.
-    fn start(backing: &RedisServer, primary: &RedisServer) -> Self {
+    pub(super) fn start(backing: &RedisServer, primary: &RedisServer) -> Self {
         let primary = Arc::new(AtomicU16::new(primary.port()));
         let refuses = Arc::new(AtomicBool::new(false));
 
@@ -58,7 +58,7 @@ fn reply(values: &str) -> Verdict {
     Verdict::Instead(vec!["EVAL".into(), format!("return {{{values}}}"), "0".into()])
 }
 
-async fn connect(sentinels: &[Sentinel]) -> LockManager {
+pub(super) async fn connect(sentinels: &[Sentinel]) -> LockManager {
     let mut url = format!("redis-sentinel://127.0.0.1:{}", sentinels[0].proxy.port());
     url.push_str("?sentinelServiceName=main");
     for other in &sentinels[1..] {

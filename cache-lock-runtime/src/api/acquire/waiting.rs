@@ -107,7 +107,7 @@ impl<'a> AcquireCall<'a> {
             || tracing::debug_span!("cache_lock.acquire", key = %Escaped(key), waited = Empty, outcome = Empty),
         );
         let acquired = span.around(pin!(self.wait_for_guard(waiting))).await;
-        let acquired = acquired.map_err(|refusal| self.blame_failed_write(refusal));
+        let acquired = acquired.map_err(|refusal| self.blame_outage(refusal));
 
         let waited = self.started.elapsed();
         let outcome = match &acquired {
@@ -153,12 +153,13 @@ impl<'a> AcquireCall<'a> {
         }
     }
 
-    /// The holder may be a flight that has finished computing, and only retries the write of its
-    /// value. This wait has then failed because of an outage, which `Contended` would hide.
-    fn blame_failed_write(&self, refusal: Refusal) -> Refusal {
+    /// A failover may have paused acquisitions, or the holder may be a flight that only retries the
+    /// write of its value. This wait has then failed because of an outage, which `Contended` would
+    /// hide.
+    fn blame_outage(&self, refusal: Refusal) -> Refusal {
         match refusal {
             Refusal::Busy { .. } => {
-                self.manager.queues.failed_write(&self.key).map_or(refusal, Refusal::Backend)
+                self.manager.queues.outage(&self.key).map_or(refusal, Refusal::Backend)
             }
             other => other,
         }

@@ -27,8 +27,6 @@ pub(crate) struct Connection {
     outgoing: Vec<u8>,
     /// How much of `outgoing` the writer has accepted.
     written: usize,
-    /// [`reply`](Self::reply) has skipped a push.
-    pub(crate) has_skipped_push: bool,
     /// The reply to the handshake's `HELLO`, until it is taken.
     pub(super) hello: Option<Value>,
 }
@@ -58,15 +56,7 @@ impl Connection {
             });
         let values = values.boxed();
 
-        Ok(Self {
-            socket,
-            values,
-            writer,
-            outgoing: Vec::new(),
-            written: 0,
-            has_skipped_push: false,
-            hello: None,
-        })
+        Ok(Self { socket, values, writer, outgoing: Vec::new(), written: 0, hello: None })
     }
 
     pub(super) fn socket(&self) -> &Socket {
@@ -123,7 +113,7 @@ impl Connection {
     pub(crate) async fn reply(&mut self) -> Result<Value, RedisError> {
         loop {
             match self.next().await? {
-                Value::Push { .. } => self.has_skipped_push = true,
+                Value::Push { .. } => {}
                 value => return value.extract_error(),
             }
         }

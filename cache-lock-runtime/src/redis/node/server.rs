@@ -54,6 +54,14 @@ pub(crate) trait Failover: Send + Sync {
     /// A connection attempt to the primary has failed, or takes long.
     fn note_unusable(&self);
 
+    /// The link sends its requests to this server from now on.
+    fn note_serving(&self, _server: &Address) {}
+
+    /// The error for an acquisition, while the link's server is being replaced.
+    fn why_paused(&self) -> Option<BackendError> {
+        None
+    }
+
     /// Adds to a failed connection attempt why the primary may be out of date.
     fn explain(&self, error: BackendError) -> BackendError {
         error
@@ -273,6 +281,10 @@ impl Server {
 
     pub(super) fn has_moved(&self, from: &Address) -> bool {
         self.endpoint.failover.as_ref().is_some_and(|failover| failover.has_moved(from))
+    }
+
+    pub(crate) fn why_paused(&self) -> Option<BackendError> {
+        self.endpoint.failover.as_ref()?.why_paused()
     }
 
     /// Whether the address of a quorum's server is known to lead to another process by now.

@@ -1,13 +1,16 @@
 //! Finds the primary of a service through its sentinels.
 //!
 //! Each sentinel has a task on the driver and a connection of its own. The task subscribes to
-//! `+switch-master`, and also polls. [`reports`] decides if the sentinels disagree. A new manager
-//! waits for a majority. When they report a new primary, the link closes its connection and ignores
-//! the old primary's replies, and the new connection checks `ROLE`.
+//! its [`events`], and also polls. [`reports`] decides if the sentinels disagree. A new manager
+//! waits for a majority. When a failover begins, acquisitions [`pause`]. When the sentinels report a
+//! new primary, the link closes its connection and ignores the old primary's replies, and the new
+//! connection checks `ROLE`.
 //!
 //! The Sentinel client of redis-rs does not fit. It trusts the first sentinel with a valid reply,
 //! whatever its epoch, and leaves open connections on the old primary.
 
+mod events;
+mod pause;
 mod reports;
 
 use std::{
@@ -28,16 +31,20 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::reports::{
-    NamedPrimary, Report, common_failure, dissent, forget_outvoted, has_majority, is_settled,
-    names_another, outcome,
+use self::{
+    events::Event,
+    pause::Pause,
+    reports::{
+        NamedPrimary, Report, common_failure, dissent, forget_outvoted, has_majority, is_settled,
+        names_another, outcome,
+    },
 };
 use crate::{
     driver::Driver,
     redis::node::{
         address::{Address, redacted},
         connection::Connection,
-        failure::{self, describe, is_unknown_command},
+        failure::{describe, is_unknown_command},
         handshake::{self, Dialect, HandshakeError, Names},
         server::{Failover, Session},
         settings::RedisSettings,
@@ -56,14 +63,11 @@ const POLL: Duration = Duration::from_secs(1);
 
 /// The longest pause before a sentinel is tried again. With more, a sentinel that is back is heard
 /// later. With less, one that is down gets more connection attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_WITHIN: Duration = Duration::from_secs(1);
 
 /// A failure or a disagreement is logged after this time. With less, each restart or failover
 /// causes a warning. With more, an operator learns later of a lasting one.
 const TOLERATED: Duration = Duration::from_secs(10);
-
-/// What a sentinel publishes after a failover.
-const SWITCHED: &str = "+switch-master";
 
 pub(crate) struct Sentinels {
     service: String,
@@ -79,6 +83,16 @@ pub(crate) struct Sentinels {
     majority_deadline: OnceLock<Instant>,
     minority_warning: WarnOnce,
     disagreement: Mutex<Episode>,
+    pause: Mutex<Pause>,
+}
+
+/// The connection to one sentinel.
+struct Listener {
+    /// The sentinel's position in the URL.
+    number: usize,
+    connection: Connection,
+    /// An event has arrived since the last query began, so that reply may be out of date.
+    has_news: bool,
 }
 
 /// A problem that is logged once, if it lasts.
@@ -114,6 +128,7 @@ impl Sentinels {
             majority_deadline: OnceLock::new(),
             minority_warning: WarnOnce::default(),
             disagreement: Mutex::default(),
+            pause: Mutex::default(),
         }
     }
 
@@ -226,7 +241,7 @@ impl Sentinels {
             }
             self.note(number, Err(error));
 
-            sleep(PAUSE.mul_f64(random.f64())).await;
+            sleep(RETRY_WITHIN.mul_f64(random.f64())).await;
         }
     }
 
@@ -239,20 +254,60 @@ impl Sentinels {
         let connecting =
             timeout(self.settings.connect_timeout, self.connect(&self.sentinels[number]));
         let connected = connecting.await.map_err(|_| silent())?;
-        let mut connection = connected.map_err(|error| of_sentinel(error, &self.service))?;
+        let connection = connected.map_err(|error| of_sentinel(error, &self.service))?;
+        let mut listener = Listener { number, connection, has_news: false };
 
         loop {
-            let reply = timeout(self.settings.attempt, self.query(&mut connection)).await;
+            let reply = timeout(self.settings.attempt, self.query(&mut listener)).await;
             let named = reply.map_err(|_| silent())??;
             self.note(number, Ok(named));
             *outage = Episode::default();
 
-            if mem::take(&mut connection.has_skipped_push) {
+            if mem::take(&mut listener.has_news) {
                 continue;
             }
-            if let Ok(Err(error)) = timeout(POLL, connection.next()).await {
-                return Err(of_sentinel(error, &self.service));
+            match timeout(POLL, listener.connection.next()).await {
+                Ok(Ok(Value::Push { data, .. })) => self.on_push(number, data),
+                Ok(Err(error)) => return Err(of_sentinel(error, &self.service)),
+                Ok(Ok(_)) | Err(_) => {}
             }
+        }
+    }
+
+    /// Waits for a reply, and handles the events that arrive before it.
+    async fn reply(&self, listener: &mut Listener) -> Result<Value, RedisError> {
+        loop {
+            match listener.connection.next().await? {
+                Value::Push { data, .. } => self.on_push(listener.number, data),
+                value => return value.extract_error(),
+            }
+            listener.has_news = true;
+        }
+    }
+
+    fn on_push(&self, number: usize, data: Vec<Value>) {
+        match Event::read(data, &self.service) {
+            Some(Event::Begun { host, port }) => {
+                let primary = self.template.announced(&host, port);
+                // A sentinel that has missed a failover tries to replace the old primary again.
+                if names_another(&self.reports.borrow(), &primary) {
+                    return;
+                }
+
+                let is_new = self.pause.lock().begin(number, primary);
+                if is_new {
+                    let server = &*self.name();
+                    log::warn!(server, "a failover has begun; acquisitions are paused");
+                }
+            }
+            Some(Event::Aborted) => {
+                let has_ended = self.pause.lock().abort(number);
+                if has_ended {
+                    let server = &*self.name();
+                    log::warn!(server, "the failover was aborted; acquisitions continue");
+                }
+            }
+            None => {}
         }
     }
 
@@ -264,8 +319,7 @@ impl Sentinels {
         if sentinel.info.redis_settings().protocol() != ProtocolVersion::RESP2 {
             match open(Dialect::Resp3).await {
                 Ok(mut connection) => {
-                    connection.send(cmd("SUBSCRIBE").arg(SWITCHED));
-                    failure::refusal(connection.next().await)?;
+                    events::subscribe(&mut connection).await?;
                     return Ok(connection);
                 }
                 Err(HandshakeError::Hello(_)) => {}
@@ -277,7 +331,7 @@ impl Sentinels {
     }
 
     /// The primary that a sentinel names.
-    async fn query(&self, connection: &mut Connection) -> Result<NamedPrimary, BackendError> {
+    async fn query(&self, listener: &mut Listener) -> Result<NamedPrimary, BackendError> {
         let failed = |rule: &'static str| {
             move |error: RedisError| match error.code() {
                 Some("NOPERM") => {
@@ -289,13 +343,14 @@ impl Sentinels {
             }
         };
 
+        let connection = &mut listener.connection;
         connection.send(cmd("SENTINEL").arg("MASTER").arg(&self.service));
         // In the middle of a failover, this is already the new primary.
         connection.send(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&self.service));
 
-        let fields = connection.reply().await.map_err(failed("master"))?;
+        let fields = self.reply(listener).await.map_err(failed("master"))?;
         let fields = HashMap::<String, String>::from_redis_value(fields);
-        let address = connection.reply().await.map_err(failed("get-master-addr-by-name"))?;
+        let address = self.reply(listener).await.map_err(failed("get-master-addr-by-name"))?;
         let address = <(String, u16)>::from_redis_value(address);
 
         let (host, port) = address.map_err(|_| unreadable_reply())?;
@@ -392,6 +447,16 @@ impl Failover for Arc<Sentinels> {
 
     fn note_unusable(&self) {
         self.reports.send_if_modified(|all| forget_outvoted(all));
+    }
+
+    fn note_serving(&self, server: &Address) {
+        self.pause.lock().note_serving(server);
+    }
+
+    fn why_paused(&self) -> Option<BackendError> {
+        let message = "no lock is acquired while the sentinels perform a failover; try again";
+        let is_paused = self.pause.lock().is_active();
+        is_paused.then(|| BackendError::new(BackendErrorKind::Unavailable, message))
     }
 
     fn explain(&self, error: BackendError) -> BackendError {

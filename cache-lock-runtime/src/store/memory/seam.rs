@@ -102,6 +102,10 @@ impl Store for MemoryStore {
         error
     }
 
+    fn why_paused(&self) -> Option<BackendError> {
+        None
+    }
+
     fn watch(&self, _: &LockKey) {}
 
     fn pushes(&self, _: &LockKey) -> Pushes {

@@ -1,0 +1,149 @@
+//! `SENTINEL FAILOVER` with real sentinels: no lock is acquired on the primary that it replaces.
+
+use std::time::Duration;
+
+use cache_lock::LockManager;
+use test_support::{ReplicatedRedis, eventually, wait_until};
+use tokio::time::sleep;
+
+use super::sentinel_pause::assert_paused;
+use crate::common::{
+    log::Log,
+    simulated::ms,
+    store::{LONG, ONCE, guarded, release},
+};
+
+/// An attempt outlasts any delay on a busy machine.
+async fn connect(url: &str) -> LockManager {
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
+    builder.connect(url).await.expect("the sentinels name the primary")
+}
+
+/// Begins a failover that makes no progress, because the servers refuse their promotion.
+fn begin_stuck_failover(redis: &ReplicatedRedis, service: &str) {
+    for server in redis.servers() {
+        server.cli(&["ACL", "SETUSER", "default", "-slaveof", "-replicaof"]);
+    }
+
+    let leader = &redis.sentinels()[0];
+    leader.cli(&["SENTINEL", "SET", service, "failover-timeout", "600000"]);
+    wait_until("a failover begins", || leader.command(&["SENTINEL", "FAILOVER", service]).is_ok());
+}
+
+/// Connects as a user of the sentinels who may subscribe to these channels.
+async fn connect_with_channels(redis: &ReplicatedRedis, channels: &str) -> LockManager {
+    let command = format!(
+        "ACL SETUSER app reset on >word resetchannels +sentinel|master \
+         +sentinel|get-master-addr-by-name +subscribe {channels}"
+    );
+    for sentinel in redis.sentinels() {
+        sentinel.cli(&Vec::from_iter(command.split(' ')));
+    }
+
+    let locks = connect(&(redis.url() + "&sentinelUsername=app&sentinelPassword=word")).await;
+    wait_until_subscribed(redis).await;
+    locks
+}
+
+/// `connect` waits only for a majority, which need not include the failover's leader.
+async fn wait_until_subscribed(redis: &ReplicatedRedis) {
+    let leader = &redis.sentinels()[0];
+    eventually("the manager listens", || leader.cli(&["CLIENT", "LIST"]).contains("flags=P")).await;
+}
+
+async fn assert_not_paused(locks: &LockManager) {
+    for _ in 0..30 {
+        release(locks.acquire("room", &ONCE).await.expect("nothing is paused")).await;
+        sleep(ms(10)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_held_lock_is_granted_again() {
+    let redis = ReplicatedRedis::start();
+    let locks = connect(&redis.url()).await;
+    wait_until_subscribed(&redis).await;
+
+    let load = tokio::spawn(async move {
+        let mut guards = Vec::new();
+        while guards.len() < 400 {
+            let key = format!("room:{}", guards.len());
+            guards.push(locks.acquire(&*key, &LONG).await.expect("it outwaits the failover"));
+            sleep(ms(5)).await;
+        }
+        guards
+    });
+    eventually("the load runs", || redis.primary().cli(&["EXISTS", "room:20"]) == "1").await;
+    redis.fail_over();
+    let guards = guarded(load).await.expect("no panic");
+
+    let rival = connect(&redis.url()).await;
+    let mut granted_again = 0;
+    for guard in &guards {
+        let second = rival.try_acquire(guard.key().clone(), &ONCE).await.expect("no failure");
+        granted_again += usize::from(second.is_some());
+    }
+    assert_eq!(granted_again, 0);
+    assert_not_paused(&rival).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_try_on_the_new_primary_succeeds_after_a_crash() {
+    let redis = ReplicatedRedis::start();
+    let locks = connect(&redis.url()).await;
+    let old = redis.primary();
+
+    old.kill();
+    redis.wait_until_moved(old.port());
+    guarded(async {
+        while locks.ping().await.is_err() {
+            sleep(ms(10)).await;
+        }
+    })
+    .await;
+
+    assert_not_paused(&locks).await;
+}
+
+/// The user has the rights that the manual lists.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn abort_ends_the_pause() {
+    let log = Log::record();
+    let redis = ReplicatedRedis::start();
+    let channels = "&+switch-master &+try-failover &-failover-abort-*";
+    let locks = connect_with_channels(&redis, channels).await;
+    let leader = &redis.sentinels()[0];
+
+    begin_stuck_failover(&redis, "main");
+    eventually("the pause begins", || log.count(leader.port(), "a failover has begun") == 1).await;
+    assert_paused(locks.try_lock("room").await);
+
+    leader.cli(&["SENTINEL", "SET", "main", "failover-timeout", "1"]);
+    eventually("the pause ends", || log.count(leader.port(), "was aborted") == 1).await;
+    assert_not_paused(&locks).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failover_of_another_service_pauses_nothing() {
+    let redis = ReplicatedRedis::start();
+    let locks = connect(&redis.url()).await;
+    wait_until_subscribed(&redis).await;
+
+    // Only the name distinguishes its events from ours.
+    let port = redis.primary().port().to_string();
+    redis.sentinels()[0].cli(&["SENTINEL", "MONITOR", "main2", "127.0.0.1", &port, "2"]);
+    begin_stuck_failover(&redis, "main2");
+
+    assert_not_paused(&locks).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_without_the_right_keeps_its_subscription_and_is_not_paused() {
+    let redis = ReplicatedRedis::start();
+    let locks = connect_with_channels(&redis, "&+switch-master").await;
+
+    begin_stuck_failover(&redis, "main");
+
+    assert_not_paused(&locks).await;
+    assert!(redis.sentinels()[0].cli(&["CLIENT", "LIST"]).contains(" sub=1 "));
+}
