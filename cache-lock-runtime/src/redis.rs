@@ -233,6 +233,10 @@ impl Store for RedisStore {
         self.nodes.first.server.why_paused()
     }
 
+    fn node(&self, key: &LockKey) -> String {
+        self.link(key).server.name().to_owned()
+    }
+
     fn watch(&self, key: &LockKey) {
         self.link(key).watch();
     }

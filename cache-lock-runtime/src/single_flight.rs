@@ -57,7 +57,8 @@ impl LockManager {
     /// # use cache_lock::{LockKey, LockManager, SingleFlight};
     /// # async fn ask_the_bank(currency: &str) -> Result<f64, Infallible> { Ok(1.08) }
     /// # let locks = LockManager::in_memory();
-    /// let rates = SingleFlight::new().record(Duration::from_secs(60)).stale(Duration::from_secs(30));
+    /// let minute = Duration::from_secs(60);
+    /// let rates = SingleFlight::new().record(minute).stale(minute).repeatable();
     ///
     /// let key = LockKey::new("rate").part("USD");
     /// let rate = locks.single_flight(key, &rates, || async { ask_the_bank("USD").await }).await?;
@@ -82,9 +83,7 @@ impl LockManager {
     /// Within a process, values of different types under one key are kept apart. In the store they
     /// collide, so use each key for one type, and change [`version`](SingleFlight::version) when
     /// that type changes. That repeats the computation, so record only an ID for work that must run
-    /// once. A record that cannot be deserialized as the requested type is left alone
-    /// until it expires. Until then, but for no longer than `ttl`, the process computes and keeps
-    /// its own value.
+    /// once.
     ///
     /// # Errors
     /// [`SingleFlightError::Compute`] if the computation fails. [`SingleFlightError::Lock`] with
@@ -92,13 +91,15 @@ impl LockManager {
     ///
     /// - [`LockError::Contended`] if other callers were computing until the timeout.
     /// - [`LockError::Nested`] inside a body or computation that this call would wait for.
+    /// - [`LockError::UnreadableValue`] if the recorded value has another type.
     /// - [`LockError::Lost`] if the lock is lost during the computation (except with
     ///   [`OnLost::Finish`](crate::OnLost::Finish)).
     ///
     /// A recorded flight computes only after a successful read of the record under the lock. If
     /// that read fails until the timeout, the call fails with [`LockError::Backend`]. During an
     /// outage, the write of the value is retried while the lease lasts, for at most one `expire`.
-    /// The call waits for that no longer than `timeout`.
+    /// The call waits for that no longer than `timeout`, and not at all if the server is full or
+    /// overloaded. A [`repeatable`](SingleFlight::repeatable) flight computes instead of failing.
     ///
     /// A value that cannot be recorded is still returned, and a warning is logged. A value that
     /// does not survive a JSON round trip, such as NaN or `Some(None)`, is kept in its process for
@@ -122,7 +123,8 @@ impl LockManager {
     }
 
     /// Like [`single_flight`](Self::single_flight), but passes the lock's [`FencingToken`] to the
-    /// computation, so that it can fence its writes.
+    /// computation, so that it can fence its writes. It never computes without the lock, even if it
+    /// is [`repeatable`](SingleFlight::repeatable).
     ///
     /// ```
     /// # #[cfg(feature = "serde")]
@@ -188,13 +190,10 @@ where
     }
 
     let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
-    let nested = if plan.local {
-        within::is_nested(manager.id, &id)
-    } else {
-        scope::enclosing_on(manager.id, &id.key).is_some()
-    };
-    if nested {
-        return Err(LockError::Nested { key: id.key, is_upgrade: false }.into());
+    let is_locked_by_caller = !plan.local && scope::enclosing_on(manager.id, &id.key).is_some();
+    if is_locked_by_caller || within::is_nested(manager.id, &id) {
+        let cycle = Some(scope::keys_from(manager.id, &id.key).into());
+        return Err(LockError::Nested { key: id.key, is_upgrade: false, cycle }.into());
     }
 
     // The driver's thread times the wait.
@@ -209,7 +208,7 @@ where
         }
 
         let caller = manager.flights.join(id.clone());
-        let leader = match call.as_waiter(pin!(caller.turn(&manager.driver, deadline))).await {
+        let leader = match call.as_waiter(pin!(call.turn(&caller))).await {
             Position::Lead(leader) => leader,
             Position::Published(outcome) => match call.accept(&outcome) {
                 Some(outcome) => return outcome,

@@ -88,6 +88,9 @@ pub(crate) trait Store: Debug + Send + Sync {
     /// The error with which the store refuses all acquisitions for now, as during a failover.
     fn why_paused(&self) -> Option<BackendError>;
 
+    /// Names the node of a cluster that has the key. Any other store has one name for all keys.
+    fn node(&self, key: &LockKey) -> String;
+
     /// Starts to listen for the pushes about a key, if the store has any.
     fn watch(&self, key: &LockKey);
 

@@ -9,6 +9,7 @@ mod nested;
 mod outages;
 mod processes;
 mod record;
+mod repeatable;
 mod sharing;
 mod stale;
 mod start;

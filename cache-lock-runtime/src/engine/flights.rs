@@ -24,6 +24,7 @@
 //! protects the table of all flights. No value is cloned or dropped under it, and no waker runs
 //! under it, since that user code may panic or call back.
 
+mod outages;
 mod watchdog;
 
 use std::{
@@ -42,6 +43,8 @@ use std::{
 
 use tokio::sync::{Notify, futures::Notified};
 
+use self::outages::Outages;
+pub(crate) use self::outages::is_outage;
 use crate::{
     driver::Driver,
     types::{
@@ -94,6 +97,7 @@ pub(crate) struct Flights {
     closed: AtomicBool,
     /// Ends computations without a lock; a computation under a lock ends with its lease.
     closing: Signal,
+    pub(crate) outages: Outages,
 }
 
 #[derive(Default)]
@@ -119,6 +123,8 @@ struct Flight {
     /// Why the last leader failed to acquire the lock. A waiter that times out reports it, since it
     /// would otherwise take an outage for contention. Cleared when a leader acquires the lock.
     trouble: Mutex<Option<LockError>>,
+    /// When a leader first began to compute without the server.
+    alone_since: OnceLock<Instant>,
 }
 
 /// Tracks whether a flight has a leader, and wakes its waiters. It holds no user value: a task on
@@ -232,6 +238,11 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
+    /// When a leader first began to compute without the server, if one has.
+    pub(crate) fn alone_since(&self) -> Option<Instant> {
+        self.flight.alone_since.get().copied()
+    }
+
     /// Waits for the outcome, or for the lead, until `deadline`.
     pub(crate) async fn turn<'a>(
         &'a self,
@@ -325,6 +336,12 @@ impl Leader<'_> {
     /// Records that the leader has the lock, so a timeout is no longer blamed on the server.
     pub(crate) fn begin(&self) {
         *self.caller.flight.trouble.lock() = None;
+    }
+
+    /// Like [`begin`](Self::begin), for a leader that does without the server.
+    pub(crate) fn begin_alone(&self) {
+        self.caller.flight.alone_since.get_or_init(Instant::now);
+        self.begin();
     }
 
     /// Records why the lock was not acquired. Contention and `Stalled` only clear the earlier

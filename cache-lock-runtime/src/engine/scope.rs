@@ -30,7 +30,7 @@ thread_local! {
 /// Work that encloses the running code. Both kinds share a stack, so an acquisition reads only one.
 enum Frame {
     Body(Body),
-    LocalFlight { manager: u64 },
+    LocalFlight { manager: u64, key: LockKey },
 }
 
 impl Frame {
@@ -44,7 +44,14 @@ impl Frame {
     fn manager(&self) -> u64 {
         match self {
             Self::Body(body) => body.lease.manager,
-            Self::LocalFlight { manager } => *manager,
+            Self::LocalFlight { manager, .. } => *manager,
+        }
+    }
+
+    fn key(&self) -> &LockKey {
+        match self {
+            Self::Body(body) => &body.lease.key,
+            Self::LocalFlight { key, .. } => key,
         }
     }
 }
@@ -141,13 +148,14 @@ pub(crate) fn poll_in<F: Future>(
     future.poll(context)
 }
 
-/// Polls a future as the computation of a local single flight, which has no lease.
+/// Polls a future as the computation of a single flight that has no lease.
 pub(crate) fn poll_in_local_flight<F: Future>(
     manager: u64,
+    key: LockKey,
     future: Pin<&mut F>,
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
-    let _pushed = task_stack::push(&FRAMES, [Frame::LocalFlight { manager }]);
+    let _pushed = task_stack::push(&FRAMES, [Frame::LocalFlight { manager, key }]);
     future.poll(context)
 }
 
@@ -186,6 +194,21 @@ pub(crate) fn enclosing_keys(manager: u64) -> Vec<LockKey> {
         keys.dedup();
         keys
     })
+}
+
+/// The keys of the bodies and flights of `manager` that lead to the caller, from the innermost one
+/// with `key` on.
+pub(crate) fn keys_from(manager: u64, key: &LockKey) -> Vec<LockKey> {
+    let mut keys = vec![key.clone()];
+    let inner: Vec<_> = task_stack::read(&FRAMES, |frames| {
+        let keys = frames.filter(|frame| frame.manager() == manager).map(Frame::key);
+        keys.take_while(|inner| *inner != key).cloned().collect()
+    });
+
+    keys.extend(inner.into_iter().rev());
+    // A reentrant body repeats a key.
+    keys.dedup();
+    keys
 }
 
 /// The innermost body of `manager` that holds `key` and encloses the caller.

@@ -203,6 +203,10 @@ impl Store for QuorumStore {
         None
     }
 
+    fn node(&self, _: &LockKey) -> String {
+        String::new()
+    }
+
     fn watch(&self, _: &LockKey) {}
 
     fn status(&self) -> Status {

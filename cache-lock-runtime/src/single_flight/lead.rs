@@ -8,6 +8,8 @@ use std::{
     task::Poll,
 };
 
+use futures_util::future::{Either, select};
+
 use super::{
     error::SingleFlightError,
     options::{Failures, Plan, SingleFlight},
@@ -21,7 +23,7 @@ use crate::{
     },
     driver::race,
     engine::{
-        flights::{FlightId, FlightOutcome, Leader},
+        flights::{Caller, FlightId, FlightOutcome, Leader, Position},
         manager_core::Core,
         scope,
     },
@@ -34,6 +36,7 @@ use crate::{
     util::{clock::Instant, log},
 };
 
+mod alone;
 #[cfg(feature = "serde")]
 mod recorded;
 #[cfg(feature = "serde")]
@@ -59,6 +62,22 @@ where
     pub(super) fn is_refused(&self) -> bool {
         let manager = self.manager;
         manager.is_closed() || (manager.queues.is_draining() && !scope::is_enclosed(manager.id))
+    }
+
+    /// Waits for the outcome, or for the lead. If a leader has given up on the server, the timeout
+    /// starts again, since finding the outage has used up a part of it.
+    pub(super) async fn turn<'c>(&'c self, caller: &'c Caller) -> Position<'c> {
+        let mut deadline = self.deadline;
+
+        loop {
+            let position = caller.turn(&self.manager.driver, deadline).await;
+            match caller.alone_since().map(|since| since + self.settings.timeout) {
+                Some(later) if later > deadline && matches!(position, Position::Late(_)) => {
+                    deadline = later;
+                }
+                _ => return position,
+            }
+        }
     }
 
     /// Counts this caller as a waiter while `waiting` is pending. A local flight waits for no lock.
@@ -118,11 +137,8 @@ where
     where
         P: Failures<E>,
     {
-        if self.plan.local {
-            // It lasts until the value is published, or a drain would refuse the waiting callers.
-            let _section = self.manager.sections.enter(&self.id.key);
-            let computed = self.compute_locally(pin!(compute(None))).await?;
-            return self.settle(leader, computed);
+        if self.plan.local || self.skips_the_server() {
+            return self.compute_alone(leader, compute).await;
         }
 
         #[cfg(feature = "serde")]
@@ -132,7 +148,9 @@ where
 
         let guard = match self.acquire(&leader).await {
             ControlFlow::Continue(guard) => guard,
-            ControlFlow::Break(outcome) => return outcome,
+            ControlFlow::Break(outcome) => {
+                return self.or_compute_alone(outcome, leader, compute).await;
+            }
         };
 
         let outcome = self.compute_under(&guard, leader, compute).await;
@@ -196,7 +214,13 @@ where
         let key = self.id.key.clone();
         let access = acquire::Access::exclusive(self.settings.fenced);
 
-        match acquire::acquire(self.manager, key, &options, access).await {
+        let acquiring = pin!(acquire::acquire(self.manager, key, &options, access));
+        let failing = pin!(async { Err(self.failed_request().await) });
+
+        let (Either::Left((acquired, _)) | Either::Right((acquired, _))) =
+            select(acquiring, failing).await;
+
+        match acquired {
             Ok(guard) => {
                 leader.begin();
                 Ok(guard)

@@ -133,6 +133,10 @@ impl Store for Namespaced<dyn Store> {
         self.inner.why_paused()
     }
 
+    fn node(&self, key: &LockKey) -> String {
+        self.inner.node(&self.qualify(key))
+    }
+
     fn watch(&self, key: &LockKey) {
         self.inner.watch(&self.qualify(key));
     }

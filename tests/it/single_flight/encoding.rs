@@ -8,9 +8,13 @@ use std::{
 };
 
 use cache_lock::single_flight::{Kind, Recorded};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::RECORDED;
-use crate::common::store::{TestStore, on_each_store_but_quorum};
+use crate::common::{
+    log::Log,
+    store::{TestStore, on_each_store_but_quorum},
+};
 
 on_each_store_but_quorum!(
     value_that_json_keeps_is_recorded,
@@ -103,4 +107,34 @@ async fn value_that_json_loses_stays_in_its_process(store: TestStore) {
     is_lost(&store, Some(f64::NAN)).await;
     is_lost(&store, HashMap::from([("rate".to_owned(), Some(f64::NEG_INFINITY))])).await;
     is_lost(&store, BTreeMap::from([((1, 2), 3)])).await;
+}
+
+#[tokio::test]
+async fn log_does_not_quote_value_that_json_loses() {
+    /// It is written as a string, or not at all, but is read as a number.
+    #[derive(Clone, Deserialize)]
+    struct Secret(u8);
+
+    impl Serialize for Secret {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            match self.0 {
+                0 => serializer.serialize_str("sk_live_1"),
+                _ => Err(serde::ser::Error::custom("sk_live_1 is invalid")),
+            }
+        }
+    }
+
+    for secret in [Secret(0), Secret(1)] {
+        let log = Log::record();
+        let locks = TestStore::memory().manager().await;
+        let compute = async || Ok::<_, Infallible>(secret);
+        locks.single_flight("secret", &RECORDED, compute).await.expect("no error");
+
+        let warnings = log.matching(|record| record.field("key") == "secret");
+        let warnings = format!("{warnings:?}");
+        assert!(
+            warnings.contains("JSON round trip") && !warnings.contains("sk_live"),
+            "{warnings}"
+        );
+    }
 }

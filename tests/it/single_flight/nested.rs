@@ -11,6 +11,7 @@ on_each_store!(
     without_quorum:
     caller_that_would_wait_for_itself_fails_at_once,
     flights_inside_of_other_locks,
+    error_names_the_cycle,
 );
 
 fn is_nested(outcome: &Outcome) -> bool {
@@ -49,6 +50,30 @@ async fn caller_that_would_wait_for_itself_fails_at_once(store: TestStore) {
     };
     let outcome = locks.run("room", &PATIENT, body).await.expect("it is free");
     assert!(is_nested(&outcome), "{outcome:?}");
+    assert!(format!("{outcome:?}").contains("cycle `room` -> `room`;"), "{outcome:?}");
+}
+
+async fn error_names_the_cycle(store: TestStore) {
+    async fn check<K: Kind<usize>>(locks: &LockManager, options: SingleFlight<K>) {
+        let again = async || call(locks.clone(), options, Work::that_is_done()).await;
+        let floor = async || locks.single_flight("floor", &LOCAL, again).await;
+        let house = async || locks.single_flight("house", &LOCKED, floor).await;
+        let room = async || locks.single_flight("room", &options, house).await;
+
+        let direct = locks.single_flight("room", &options, again).await;
+        let direct = format!("{direct:?}");
+        assert!(direct.contains("cycle `room` -> `room`;"), "{direct}");
+        assert!(!direct.contains("reentrant"), "{direct}");
+
+        let indirect = Box::pin(locks.single_flight("street", &LOCKED, room)).await;
+        let indirect = format!("{indirect:?}");
+        assert!(indirect.contains("cycle `room` -> `house` -> `floor` -> `room`;"), "{indirect}");
+    }
+
+    let locks = store.manager().await;
+    Box::pin(check(&locks, LOCAL)).await;
+    Box::pin(check(&locks, LOCKED)).await;
+    Box::pin(check(&locks, RECORDED)).await;
 }
 
 async fn local_flight_takes_no_lock(store: TestStore) {

@@ -5,27 +5,35 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
+use cache_lock::{LockManager, SingleFlight, SingleFlightError, single_flight::Recorded};
 use tokio::time::sleep;
 
-use super::{HOUR, RECORDED, Work, call};
+use super::{HOUR, Outcome, RECORDED, Work, call};
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
-    store::{TestStore, on_each_store_but_quorum},
+    store::{PATIENT, TestStore, on_each_store_but_quorum},
 };
 
 on_each_store_but_quorum!(
     each_program_computes_once_beside_record_it_cannot_read,
     each_program_computes_once_beside_stale_record_it_cannot_read,
-    each_version_has_its_own_record
+    each_version_has_its_own_record,
+    record_of_another_type_is_an_error,
+    log_does_not_quote_record_of_another_type
 );
 
 simulated! {
-    without_quorum: own_value_lasts_no_longer_than_record, own_value_lasts_no_longer_than_its_ttl;
+    without_quorum:
+        own_value_lasts_no_longer_than_record,
+        own_value_lasts_no_longer_than_its_ttl,
+        record_of_another_type_that_appears_during_the_wait_is_an_error;
 }
 
 /// The options from docs/single-flight.md.
-const RATES: SingleFlight<Recorded> = SingleFlight::new().record(HOUR).version(2);
+const RATES: SingleFlight<Recorded> = SingleFlight::new().record(HOUR).repeatable().version(2);
+
+const CACHE: SingleFlight<Recorded> = RECORDED.repeatable();
 
 /// The other program, whose values are strings.
 async fn text(
@@ -57,11 +65,79 @@ async fn each_computes_once(store: &TestStore, options: SingleFlight<Recorded>) 
 }
 
 async fn each_program_computes_once_beside_record_it_cannot_read(store: TestStore) {
-    each_computes_once(&store, RECORDED).await;
+    each_computes_once(&store, CACHE).await;
 }
 
 async fn each_program_computes_once_beside_stale_record_it_cannot_read(store: TestStore) {
-    each_computes_once(&store, RECORDED.stale(HOUR)).await;
+    each_computes_once(&store, CACHE.stale(HOUR)).await;
+}
+
+#[track_caller]
+fn assert_is_unreadable(outcome: Outcome) {
+    let Err(SingleFlightError::Lock(error)) = outcome else { panic!("{outcome:?}") };
+
+    assert!(!error.is_retryable() && error.may_have_taken_effect(), "{error}");
+    assert_eq!(error.key().map(ToString::to_string).as_deref(), Some("room"));
+    for text in [error.to_string(), format!("{error:?}")] {
+        assert!(text.contains("`version`") && !text.contains("text 1"), "{text}");
+    }
+}
+
+async fn record_of_another_type_is_an_error(store: TestStore) {
+    let texts = AtomicUsize::new(0);
+    let (old, new) = (store.manager().await, store.manager().await);
+    text(&old, RECORDED, &texts).await;
+
+    let work = Work::that_is_done();
+    assert_is_unreadable(call(new.clone(), RECORDED, work.clone()).await);
+    assert_is_unreadable(call(new.clone(), RECORDED.stale(HOUR), work.clone()).await);
+    assert_is_unreadable(
+        new.single_flight_fenced("room", &RECORDED, async |_| work.compute().await).await,
+    );
+    assert_eq!(work.begun(), 0);
+
+    // These are the remedies that the error names.
+    assert_eq!(text(&new, RECORDED, &texts).await, "text 1");
+    assert_eq!(call(new.clone(), RECORDED.version(1), work.clone()).await.ok(), Some(1));
+    assert_eq!(call(new, CACHE, work).await.ok(), Some(2));
+}
+
+async fn record_of_another_type_that_appears_during_the_wait_is_an_error(store: TestStore) {
+    let (old, new) = (store.manager().await, store.manager().await);
+    let work = Work::that_is_done();
+
+    let slow = async || {
+        sleep(ms(500)).await;
+        Ok::<_, Infallible>("text 1".to_owned())
+    };
+    let waiting = async {
+        sleep(ms(100)).await;
+        call(new, RECORDED, work.clone()).await
+    };
+    let (_, outcome) = tokio::join!(biased; old.single_flight("room", &RECORDED, slow), waiting);
+
+    assert_is_unreadable(outcome);
+    assert_eq!(work.begun(), 0);
+    old.acquire("room", &PATIENT.timeout(ms(100))).await.expect("the lock was released");
+}
+
+async fn log_does_not_quote_record_of_another_type(store: TestStore) {
+    let log = Log::record();
+    let locks = store.manager().await;
+    let secret = async || Ok::<_, Infallible>("sk_live_1".to_owned());
+    locks.single_flight("token", &CACHE, secret).await.expect("no error");
+
+    let number = async || Ok::<_, Infallible>(7);
+    locks.single_flight("token", &CACHE, number).await.expect("no error");
+
+    let warnings = log.matching(|record| {
+        record.field("key") == "token" && record.message().contains("has another type")
+    });
+    assert!(!warnings.is_empty());
+    for warning in warnings {
+        assert!(warning.field("error").starts_with("a data error at line 1"), "{warning:?}");
+        assert!(!format!("{warning:?}").contains("sk_live"), "{warning:?}");
+    }
 }
 
 async fn own_value_lasts_no_longer_than_record(store: TestStore) {
@@ -71,10 +147,10 @@ async fn own_value_lasts_no_longer_than_record(store: TestStore) {
     text(&old, SingleFlight::new().record(ms(500)), &texts).await;
 
     let work = Work::that_is_done();
-    assert_eq!(call(new.clone(), RECORDED, work.clone()).await.ok(), Some(1));
+    assert_eq!(call(new.clone(), CACHE, work.clone()).await.ok(), Some(1));
 
     sleep(ms(500)).await;
-    assert_eq!(call(new.clone(), RECORDED, work.clone()).await.ok(), Some(2));
+    assert_eq!(call(new.clone(), CACHE, work.clone()).await.ok(), Some(2));
 
     // The record is now the new program's.
     let other = store.manager().await;
@@ -87,7 +163,7 @@ async fn own_value_lasts_no_longer_than_its_ttl(store: TestStore) {
     text(&locks, RECORDED, &texts).await;
 
     let work = Work::that_is_done();
-    let brief = SingleFlight::new().record(ms(1));
+    let brief = SingleFlight::new().record(ms(1)).repeatable();
     for number in 1..4 {
         assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(number));
 

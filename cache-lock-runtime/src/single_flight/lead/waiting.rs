@@ -75,7 +75,6 @@ where
     /// since only the read under the lock permits a computation.
     async fn read_at_hints(&self, record: &ValueRecord<T>) -> Option<T> {
         let watch = self.manager.queues.value_hints.watch(&self.id.key);
-        let name = self.record_name();
         // This is early enough for the value to reach the callers that wait behind this one.
         let last_read = self.deadline - self.settings.slack();
 
@@ -84,8 +83,7 @@ where
             self.manager.driver.within(last_read, hint).await;
 
             hint = watch.next_hint();
-            let found = record.find(self.manager, &name, self.settings.expire, self.deadline).await;
-            if let Ok(Lookup::Fresh(value)) = found {
+            if let Ok(Lookup::Fresh(value)) = self.read(record).await {
                 return Some(value);
             }
         }

@@ -106,6 +106,10 @@ impl Store for MemoryStore {
         None
     }
 
+    fn node(&self, _: &LockKey) -> String {
+        String::new()
+    }
+
     fn watch(&self, _: &LockKey) {}
 
     fn pushes(&self, _: &LockKey) -> Pushes {

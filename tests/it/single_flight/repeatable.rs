@@ -1,0 +1,267 @@
+//! Flights whose repetition is harmless, as those of a cache, during and after an outage.
+
+use std::time::Duration;
+
+use cache_lock::{
+    BackendErrorKind, LockError, LockManager, MemoryStore, SingleFlight, SingleFlightError,
+    single_flight::{Kind, Recorded},
+};
+use futures_util::future::join_all;
+use test_support::{Cluster, Fault, RedisServer};
+use tokio::time::{Instant, sleep};
+
+use super::{Failed, HOUR, Work, call, is_contended};
+use crate::common::{
+    log::Log,
+    proxied::behind_proxy,
+    simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
+    timing::{ATTEMPT, assert_within},
+};
+
+simulated! {
+    alone:
+        process_computes_once_for_its_callers_in_an_outage,
+        known_outage_delays_no_key,
+        flight_returns_to_normal_after_the_outage,
+        outage_ends_a_long_wait_for_the_lock,
+        full_server_serves_hits_and_misses,
+        failed_write_is_not_retried,
+        outage_of_one_node_leaves_the_others_in_use,
+        quorum_is_used_again_after_its_outage,
+        fenced_flight_still_needs_its_lock,
+        contention_and_denial_are_still_errors,
+        computation_without_the_server_cannot_wait_for_itself,
+        drain_waits_for_a_computation_without_the_server;
+}
+
+/// Both have the default `timeout` of 2 s.
+const IN_TURN: SingleFlight = SingleFlight::new().repeatable();
+const CACHE: SingleFlight<Recorded> = IN_TURN.record(HOUR);
+
+/// How long a flight may take to notice that its request for the lock has failed.
+const NOTICE: Duration = ms(110);
+
+async fn value<K: Kind<usize>>(
+    locks: &LockManager,
+    key: &str,
+    options: SingleFlight<K>,
+    computed: usize,
+) -> Option<usize> {
+    locks.single_flight(key, &options, async || Ok::<_, Failed>(computed)).await.ok()
+}
+
+fn failed_manager() -> LockManager {
+    let store = MemoryStore::new();
+    store.fail();
+    LockManager::builder().in_memory(store).expect("the settings are valid")
+}
+
+async fn process_computes_once_for_its_callers_in_an_outage() {
+    async fn check<K: Kind<usize>>(options: SingleFlight<K>, is_silent: bool) {
+        let (_server, proxy, locks) = behind_proxy().await;
+        if is_silent {
+            proxy.set_both(Fault::Swallow)
+        } else {
+            proxy.refuse()
+        }
+
+        // With the time that it takes to notice a silent server, this exceeds the `timeout`.
+        let work = Work::that_is_done();
+        let compute = async || {
+            sleep(ms(1900)).await;
+            work.compute().await
+        };
+        let outcomes = join_all((0..20).map(|_| locks.single_flight("room", &options, compute)));
+
+        for outcome in outcomes.await {
+            assert!(matches!(outcome, Ok(1)), "{outcome:?}");
+        }
+        assert_eq!(work.begun(), 1);
+    }
+
+    for is_silent in [false, true] {
+        check(CACHE, is_silent).await;
+        check(IN_TURN, is_silent).await;
+    }
+}
+
+async fn known_outage_delays_no_key() {
+    let log = Log::record();
+    let (_server, proxy, locks) = behind_proxy().await;
+    proxy.set_both(Fault::Swallow);
+
+    let start = Instant::now();
+    assert_eq!(value(&locks, "room", CACHE, 1).await, Some(1));
+    assert_within(start.elapsed(), ATTEMPT..=ATTEMPT + NOTICE);
+
+    for number in 0..50 {
+        let key = format!("room:{number}");
+        let start = Instant::now();
+        assert_eq!(value(&locks, &key, CACHE, number).await, Some(number));
+        assert_eq!(value(&locks, &key, IN_TURN, number).await, Some(number));
+        assert_eq!(start.elapsed(), Duration::ZERO);
+
+        sleep(ms(130)).await;
+    }
+
+    assert_eq!(log.matching(|record| record.message().contains("without the server")).len(), 1);
+}
+
+async fn flight_returns_to_normal_after_the_outage() {
+    let (server, proxy, locks) = behind_proxy().await;
+    assert_eq!(value(&locks, "room", CACHE, 1).await, Some(1));
+
+    for round in 0..2 {
+        proxy.refuse();
+        assert_eq!(value(&locks, "room", CACHE, 2).await, Some(2));
+        sleep(ms(30_000)).await;
+        assert_eq!(value(&locks, "room", CACHE, 3).await, Some(3));
+
+        proxy.pass();
+        sleep(ms(2000)).await;
+        assert_eq!(value(&locks, "room", CACHE, 4).await, Some(1));
+
+        let key = format!("house{round}");
+        assert_eq!(value(&locks, &key, CACHE, 5).await, Some(5));
+        assert_eq!(server.cli(&["GET", &format!("{key}:{{{key}}}:result")]), "5");
+    }
+}
+
+async fn outage_ends_a_long_wait_for_the_lock() {
+    let (server, proxy, locks) = behind_proxy().await;
+    let other = LockManager::connect(&server.url()).await.expect("the server runs");
+    let _held = other.acquire("room", &PATIENT).await.expect("it is free");
+
+    let waiting = tokio::spawn(call(locks, CACHE.lock(PATIENT), Work::that_is_done()));
+    sleep(ms(5000)).await;
+    assert!(!waiting.is_finished());
+
+    proxy.refuse();
+    let start = Instant::now();
+    assert_eq!(waiting.await.expect("no panic").ok(), Some(1));
+    assert!(start.elapsed() < ms(2000), "{:?}", start.elapsed());
+}
+
+async fn full_server_serves_hits_and_misses() {
+    let server = RedisServer::builder().config("maxmemory-policy", "noeviction").start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    assert_eq!(value(&locks, "room", CACHE, 1).await, Some(1));
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+
+    let start = Instant::now();
+    assert_eq!(value(&locks, "house", CACHE, 2).await, Some(2));
+    assert!(start.elapsed() <= NOTICE, "{:?}", start.elapsed());
+    assert_eq!(value(&locks, "room", CACHE, 3).await, Some(1));
+}
+
+async fn failed_write_is_not_retried() {
+    let server = RedisServer::builder().config("maxmemory-policy", "noeviction").start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    let fill = async || Ok::<_, LockError>(server.cli(&["CONFIG", "SET", "maxmemory", "1"]));
+
+    locks.single_flight("room", &CACHE, fill).await.expect("the value is returned");
+
+    assert_eq!(server.cli(&["EXISTS", "room", "room:{room}:result"]), "0");
+}
+
+async fn outage_of_one_node_leaves_the_others_in_use() {
+    let cluster = Cluster::from_stock();
+    let locks = LockManager::connect(&cluster.url()).await.expect("the cluster runs");
+    let keys = cluster.key_on_each_primary("room");
+    for key in &keys {
+        assert_eq!(value(&locks, key, CACHE, 1).await, Some(1));
+    }
+
+    let node = cluster.primary(cluster.slot(&keys[1]));
+    node.stop();
+    assert_eq!(value(&locks, &keys[1], CACHE, 2).await, Some(2));
+    assert_eq!(value(&locks, &keys[0], CACHE, 2).await, Some(1));
+
+    let start = Instant::now();
+    assert_eq!(value(&locks, &keys[1], CACHE, 3).await, Some(3));
+    assert_eq!(start.elapsed(), Duration::ZERO);
+    node.cont();
+}
+
+async fn quorum_is_used_again_after_its_outage() {
+    let store = TestStore::quorum();
+    let locks = store.manager().await;
+    let TestStore::Quorum(servers) = &store else { unreachable!() };
+    let has_lock = async || {
+        let held = servers.iter().filter(|server| server.cli(&["EXISTS", "house"]) == "1");
+        Ok::<_, Failed>(held.count() >= 2)
+    };
+
+    servers[0].stop();
+    servers[1].stop();
+    assert_eq!(value(&locks, "room", IN_TURN, 1).await, Some(1));
+    sleep(ms(3000)).await;
+
+    let start = Instant::now();
+    assert_eq!(value(&locks, "room", IN_TURN, 2).await, Some(2));
+    assert_eq!(start.elapsed(), Duration::ZERO);
+
+    servers[0].cont();
+    servers[1].cont();
+    sleep(ms(3000)).await;
+    assert_eq!(locks.single_flight("house", &IN_TURN, has_lock).await.ok(), Some(true));
+}
+
+async fn fenced_flight_still_needs_its_lock() {
+    let locks = failed_manager();
+    assert_eq!(value(&locks, "room", CACHE, 1).await, Some(1));
+
+    let work = Work::that_is_done();
+    let recorded = locks.single_flight_fenced("room", &CACHE, async |_| work.compute().await).await;
+    let locked = locks.single_flight_fenced("room", &IN_TURN, async |_| work.compute().await).await;
+
+    for outcome in [recorded, locked] {
+        assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))));
+    }
+    assert_eq!(work.begun(), 0);
+}
+
+async fn contention_and_denial_are_still_errors() {
+    let server = RedisServer::start();
+    let connect = async || LockManager::connect(&server.url()).await.expect("the server runs");
+    let (locks, other) = (connect().await, connect().await);
+    let work = Work::that_is_done();
+
+    let _held = other.acquire("room", &PATIENT).await.expect("it is free");
+    assert!(is_contended(&call(locks.clone(), CACHE, work.clone()).await));
+
+    server.cli(&["ACL", "SETUSER", "default", "resetkeys"]);
+    let outcome = call(locks, CACHE, work.clone()).await;
+    let Err(SingleFlightError::Lock(LockError::Backend { source, .. })) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert_eq!(source.kind(), BackendErrorKind::Denied);
+    assert_eq!(work.begun(), 0);
+}
+
+async fn computation_without_the_server_cannot_wait_for_itself() {
+    let locks = failed_manager();
+
+    let outer = async || {
+        let inner = call(locks.clone(), CACHE, Work::that_is_done()).await;
+        assert!(matches!(inner, Err(SingleFlightError::Lock(LockError::Nested { .. }))));
+        Ok::<usize, Failed>(7)
+    };
+
+    assert_eq!(locks.single_flight("room", &CACHE, outer).await.ok(), Some(7));
+}
+
+async fn drain_waits_for_a_computation_without_the_server() {
+    let locks = failed_manager();
+    let work = Work::that_waits();
+    let computing = tokio::spawn(call(locks.clone(), CACHE, work.clone()));
+    sleep(ms(100)).await;
+
+    let finish = async {
+        sleep(ms(5000)).await;
+        work.let_go();
+    };
+    assert_eq!(tokio::join!(biased; locks.drain(ms(25_000)), finish).0, 0);
+    assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+}
