@@ -70,7 +70,8 @@ impl Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("user", &self.user).finish_non_exhaustive()
+        // The user may be a password that was swapped with it.
+        f.debug_struct("Credentials").finish_non_exhaustive()
     }
 }
 
