@@ -11,11 +11,17 @@ use test_support::Proxy;
 use tokio::time::{Instant, sleep};
 
 use super::tally::{Fate, Tally};
-use super::workloads::{Call, ms};
+use super::workloads::{Call, LongBody, ms};
 
 /// The manual's shortest lease for an outage of 2 s. All other options keep their defaults.
 pub(super) const EXPIRE: Duration = ms(4000);
 const OPTIONS: LockOptions = LockOptions::new().expire(EXPIRE);
+
+/// The number of the section that [`LongBody::Once`] makes long.
+const SLOW_SECTION: u64 = 2000;
+/// An empty body takes about 10 µs with its hand-over, which is less than the clock's resolution. So
+/// one in this many takes a millisecond. Otherwise a manager without rivals would stop the clock.
+const EMPTY_BODIES_PER_TICK: u64 = 100;
 
 pub(super) struct Process {
     pub(super) number: usize,
@@ -23,7 +29,7 @@ pub(super) struct Process {
     /// Its own path to each server.
     pub(super) paths: Vec<Proxy>,
     pub(super) body: Duration,
-    pub(super) long_body: Option<Duration>,
+    pub(super) long_body: Option<LongBody>,
     pub(super) tally: Arc<Mutex<Tally>>,
 }
 
@@ -108,9 +114,20 @@ impl Process {
             return future::pending().await;
         }
 
-        let long_body = self.long_body.filter(|_| fastrand::bool());
-        sleep(long_body.unwrap_or(self.body)).await;
+        sleep(self.next_body()).await;
         self.tally().end_section(self.number);
+    }
+
+    fn next_body(&self) -> Duration {
+        let number = self.tally().sections();
+
+        match self.long_body {
+            Some(LongBody::Half(time)) if fastrand::bool() => time,
+            Some(LongBody::OnePercent(time)) if fastrand::u8(..100) == 0 => time,
+            Some(LongBody::Once(time)) if number == SLOW_SECTION => time,
+            _ if self.body.is_zero() && number.is_multiple_of(EMPTY_BODIES_PER_TICK) => ms(1),
+            _ => self.body,
+        }
     }
 
     pub(super) fn tally(&self) -> MutexGuard<'_, Tally> {

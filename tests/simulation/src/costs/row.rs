@@ -86,6 +86,10 @@ impl Row {
         let has_faults = self.workload.has_faults && is_distant;
 
         match self.condition {
+            // Elsewhere, a turn has thousands of such sections.
+            Condition::Healthy if self.workload.body.is_zero() => {
+                is_distant && self.store == Store::Pushes
+            }
             Condition::Healthy => {
                 is_distant || self.workload.body < ms(100) || self.store == Store::Pushes
             }

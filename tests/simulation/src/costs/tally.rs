@@ -49,6 +49,10 @@ impl Tally {
         !self.has_ended
     }
 
+    pub(super) fn sections(&self) -> u64 {
+        self.sections
+    }
+
     pub(super) fn begin_section(&mut self, manager: usize) -> Fate {
         if self.next_holder_dies && self.dead.is_none() {
             self.dead = Some(manager);

@@ -8,12 +8,20 @@ pub(super) struct Workload {
     /// For each manager, its kind of call and its number of callers.
     pub(super) managers: &'static [(Call, usize)],
     pub(super) body: Duration,
-    /// If it is set, half of the sections take this long instead.
-    pub(super) long_body: Option<Duration>,
+    pub(super) long_body: Option<LongBody>,
     /// How long the callers run, apart from the time of a fault.
     pub(super) length: Duration,
     /// It also runs under the faults.
     pub(super) has_faults: bool,
+}
+
+/// Which sections take longer than the workload's `body`, and how long they take.
+#[derive(Clone, Copy)]
+pub(super) enum LongBody {
+    Half(Duration),
+    OnePercent(Duration),
+    /// One section, when all managers have had several turns.
+    Once(Duration),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,7 +72,12 @@ pub(super) const WORKLOADS: &[Workload] = &[
     healthy("slow-set-visitor", &[(Call::Set, 1), (Call::Visit, 1)], ms(600), ms(20_000)),
     healthy("cold-start", &[(Call::ColdStart, 1); 40], ms(10), ms(3000)),
     healthy("slow-cold-start", &[(Call::ColdStart, 1); 40], ms(1500), ms(3000)),
-    Workload { long_body: Some(ms(200)), ..healthy("mixed-bodies", MIXED, ms(20), ms(20_000)) },
+    Workload {
+        long_body: Some(LongBody::Half(ms(200))),
+        ..healthy("mixed-bodies", MIXED, ms(20), ms(20_000))
+    },
+    empty_bodies("one-slow-section", LongBody::Once(ms(300))),
+    empty_bodies("rare-slow-sections", LongBody::OnePercent(ms(40))),
 ];
 
 const MIXED: &[(Call, usize)] =
@@ -81,6 +94,11 @@ const fn healthy(
     length: Duration,
 ) -> Workload {
     Workload { name, managers, body, long_body: None, length, has_faults: false }
+}
+
+const fn empty_bodies(name: &'static str, long_body: LongBody) -> Workload {
+    let workload = healthy(name, &[(Call::Unfenced, 16); 4], Duration::ZERO, ms(10_000));
+    Workload { long_body: Some(long_body), ..workload }
 }
 
 pub(super) const fn ms(milliseconds: u64) -> Duration {
