@@ -17,6 +17,8 @@ simulated! {
         lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout,
         longer_turns_add_no_long_body_to_a_round_of_near_managers,
         longer_turns_add_no_long_body_to_a_round_of_many_distant_managers,
+        one_slow_section_makes_no_caller_of_its_process_time_out,
+        slow_first_section_makes_no_caller_of_its_process_time_out,
         near_manager_keeps_its_share_beside_distant_ones,
         distant_queue_without_pushes_serves_its_callers_and_lets_pollers_in;
 }
@@ -133,6 +135,31 @@ async fn longer_turns_add_no_long_body_to_a_round_of_many_distant_managers() {
 
     let refused = load.refused_visits(40, ms(2000)).await;
     assert!(refused <= 2, "{refused} calls were refused");
+}
+
+/// Runs four distant managers with 16 callers each and the default timeout. One manager's section
+/// with this number takes 300 ms. A caller that times out fails the test.
+async fn run_with_slow_section(number: u32) {
+    let server = server();
+    let all = join_all((0..4).map(|_| Process::connect(&server, "pushes", ms(20)))).await;
+
+    let load = all.iter().enumerate().map(|(position, process)| {
+        let is_slow = move || position == 0 && process.sections.get() == number;
+        let body = move || if is_slow() { ms(300) } else { ms(1) };
+        process.run_bodies(16, LockOptions::new(), body)
+    });
+    beside(join_all(load), sleep(ms(8000))).await;
+
+    assert!(all[0].sections.get() > number + 16, "each caller has had a section since");
+}
+
+async fn one_slow_section_makes_no_caller_of_its_process_time_out() {
+    run_with_slow_section(100).await;
+}
+
+/// A first section is often slow, since it opens connections and fills caches.
+async fn slow_first_section_makes_no_caller_of_its_process_time_out() {
+    run_with_slow_section(0).await;
 }
 
 async fn near_manager_keeps_its_share_beside_distant_ones() {

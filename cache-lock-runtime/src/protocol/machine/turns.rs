@@ -60,9 +60,9 @@ impl Machine<'_> {
         self.queue.round_trip = now - sent_at;
         let waited = self.queue.rivals.end_wait(now);
         // Before the first section, any length is possible, so the turn is not lengthened.
-        let longest_section = self.queue.longest_section.unwrap_or(Duration::MAX);
+        let mean_section = self.queue.mean_section.get().unwrap_or(Duration::MAX);
         match self.env.waiting {
-            Waiting::Listed => cohort.match_rivals(remote_waiters, waited, longest_section, now),
+            Waiting::Listed => cohort.match_rivals(remote_waiters, waited, mean_section, now),
             Waiting::Polled => self.keep_yield_due(&mut cohort, &pending.kind),
         }
 
@@ -75,10 +75,7 @@ impl Machine<'_> {
         // reply. Otherwise a short section would seem long on a distant server.
         let began = lease.acquired().max(requested_at + self.queue.round_trip);
 
-        // The maximum fades, or one long section would rule out longer turns for good. If it faded
-        // faster, long sections among many short ones would be forgotten.
-        let faded = self.queue.longest_section.unwrap_or_default() * 15 / 16;
-        self.queue.longest_section = Some(faded.max(self.env.now - began));
+        self.queue.mean_section.add(self.env.now - began);
     }
 
     /// `was_free` says that the request found the lock free, so clients that poll have just had
