@@ -89,6 +89,9 @@ async fn main() -> Result<(), Error> {
     let redis = env::var("REDIS_URL").map_err(|_| "set REDIS_URL, e.g. redis://localhost")?;
     let mongo = env::var("MONGODB_URI").map_err(|_| "set MONGODB_URI to a replica set")?;
 
+    // If the body fails for a group, only the log has its error.
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+
     let locks = LockManager::connect(&redis).await?;
     locks.install()?;
 

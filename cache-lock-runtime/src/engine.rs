@@ -1,7 +1,9 @@
 //! Executes the protocol's decisions, and keeps leases alive. It sends its requests to a
 //! [`Store`](crate::store::Store).
 
+mod call_errors;
 pub(crate) mod call_lists;
+pub(crate) mod campaigns;
 #[cfg(feature = "serde")]
 pub(crate) mod fleets;
 pub(crate) mod flights;

@@ -192,8 +192,8 @@ where
     let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
     let is_locked_by_caller = !plan.local && scope::enclosing_on(manager.id, &id.key).is_some();
     if is_locked_by_caller || within::is_nested(manager.id, &id) {
-        let cycle = Some(scope::keys_from(manager.id, &id.key).into());
-        return Err(LockError::Nested { key: id.key, is_upgrade: false, cycle }.into());
+        let cycle = scope::keys_from(manager.id, &id.key);
+        return Err(LockError::cycle(id.key, cycle).into());
     }
 
     // The driver's thread times the wait.

@@ -7,6 +7,7 @@ mod deadlines;
 mod exclusion;
 mod fencing;
 mod hold_at_least;
+mod inner_errors;
 mod lease;
 mod migration;
 mod names;

@@ -6,6 +6,7 @@ mod extremes;
 mod floods;
 mod force_release;
 mod input;
+mod key_parts;
 mod label;
 mod limits;
 mod losses;

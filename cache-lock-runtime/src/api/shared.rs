@@ -57,7 +57,8 @@ impl LockManager {
     /// key.
     ///
     /// # Errors
-    /// The same as [`acquire_read`](Self::acquire_read), except for [`LockError::Contended`].
+    /// The same as [`acquire_read`](Self::acquire_read). It returns
+    /// [`LockError::Contended`] only if the key has no expiry.
     ///
     /// # Cancel safety
     /// The same as [`acquire`](Self::acquire).
@@ -103,7 +104,8 @@ impl LockManager {
     /// Acquires a permit without waiting, or returns `None` if none is free.
     ///
     /// # Errors
-    /// The same as [`acquire_permit`](Self::acquire_permit), except for [`LockError::Contended`].
+    /// The same as [`acquire_permit`](Self::acquire_permit). It returns
+    /// [`LockError::Contended`] only if the key has no expiry.
     ///
     /// # Cancel safety
     /// The same as [`acquire`](Self::acquire).

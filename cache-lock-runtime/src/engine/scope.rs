@@ -180,6 +180,16 @@ pub(crate) fn is_enclosed(manager: u64) -> bool {
     })
 }
 
+/// Whether a body or a local single flight of any manager encloses the caller. A leader's term does
+/// not count, since it is a loop of jobs that nothing retries as a whole.
+pub(crate) fn is_in_body() -> bool {
+    let is_term = |body: &Body| body.lease.settings.is_term && body.reentrant.is_none();
+
+    task_stack::read(&FRAMES, |mut frames| {
+        Iterator::any(&mut frames, |frame| !frame.body().is_some_and(is_term))
+    })
+}
+
 /// The keys of `manager` that enclose the caller, the outermost first.
 pub(crate) fn enclosing_keys(manager: u64) -> Vec<LockKey> {
     task_stack::read(&FRAMES, |frames| {

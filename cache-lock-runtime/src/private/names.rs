@@ -36,8 +36,8 @@ pub fn borrow_guard<G>(guard: &Option<G>) -> Option<&G> {
     guard.as_ref()
 }
 
-/// Whether another holder has the lock.
+/// Whether `skip_if_locked` skips the body after this error.
 #[must_use]
 pub fn is_contended(error: &LockError) -> bool {
-    error.is_contended()
+    error.is_skippable()
 }

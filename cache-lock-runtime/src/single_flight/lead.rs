@@ -120,7 +120,7 @@ where
             (Some(Refusal::Backend(error)), _) => {
                 LockError::backend(key, waited, self.manager.backend.store.locate(key, error))
             }
-            (None, Some(error)) => self.since_the_start(error),
+            (None, Some(error)) => self.since_the_start(error.for_this_task()),
             _ => {
                 log::debug!(%key, ?waited, "single flight contended");
                 LockError::contended(key.clone(), waited)

@@ -39,7 +39,8 @@ pub(crate) const MAX_LEN: usize = 1024;
 /// A key is validated when its lock is acquired. The call fails with
 /// [`LockError::InvalidKey`](crate::LockError::InvalidKey) if the key is empty, is longer than
 /// 1 KiB, has braces that do not form a Redis hash tag, or has a hash tag and ends in `:fence`,
-/// `:waiting` or `:result`.
+/// `:waiting` or `:result`. It also fails if a [`LockKeyPart`] has written two values without a
+/// separator.
 #[derive(Clone)]
 pub struct LockKey {
     /// A [`Header`], followed by the text. Clones share it, since a held lock has its key in
@@ -60,7 +61,8 @@ impl LockKey {
     #[must_use]
     pub fn part(self, part: impl LockKeyPart) -> Self {
         let prefix = self.declared_prefix().unwrap_or(self.as_str());
-        let header = Header::new(prefix.len());
+        let header =
+            if self.lacks_separator() { Header::NO_SEPARATOR } else { Header::new(prefix.len()) };
         KeyBuilder::with_header(header, self.as_str()).text(":").value(&part, "").finish()
     }
 
@@ -72,16 +74,15 @@ impl LockKey {
     }
 
     /// The declared prefix. For a key that was given as one string, it is the text before the first
-    /// colon, since the rest may differ for each key.
-    #[cfg(any(feature = "metrics", test))]
-    pub(crate) fn prefix(&self) -> &str {
-        self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
+    /// colon, since the rest may differ for each key. Without a colon, all of it may be a user's value.
+    pub(crate) fn prefix(&self) -> Option<&str> {
+        self.declared_prefix().or_else(|| Some(self.as_str().split_once(':')?.0))
     }
 
     /// Marks the key for the metrics and the check of the lock order, since its start says nothing
     /// about its kind.
     pub(crate) fn marked_exact(self) -> Self {
-        if self.declared_prefix().is_some() {
+        if self.declared_prefix().is_some() || self.lacks_separator() {
             return self;
         }
 
@@ -89,7 +90,15 @@ impl LockKey {
     }
 
     pub(crate) fn is_exact(&self) -> bool {
-        self.stored.as_bytes().starts_with(&Header::EXACT.bytes())
+        self.has_header(Header::EXACT)
+    }
+
+    fn lacks_separator(&self) -> bool {
+        self.has_header(Header::NO_SEPARATOR)
+    }
+
+    fn has_header(&self, header: Header) -> bool {
+        self.stored.as_bytes().starts_with(&header.bytes())
     }
 
     /// All but the last part.
@@ -114,6 +123,9 @@ impl LockKey {
             return Err(KeyProblem::Empty);
         }
         self.check_size()?;
+        if self.lacks_separator() {
+            return Err(KeyProblem::NoSeparator);
+        }
 
         let has_braces = text.bytes().any(|byte| matches!(byte, b'{' | b'}'));
         if !has_braces {
@@ -298,9 +310,9 @@ impl From<&Self> for LockKey {
 /// assert_eq!(LockKey::new("user").part(user).as_str(), "user:acme:eu%3Abob");
 /// ```
 ///
-/// `write_part` writes no separator, so a loop over a list would give `[1, 23]` and `[12, 3]` one
-/// key. Write the length, and then each element in a tuple, which puts a colon before it. Sort the
-/// list first if its order does not matter.
+/// Two values with nothing between them make the key [invalid](KeyProblem::NoSeparator). For a list,
+/// write the length, and then each element in a tuple, which puts a colon before it. Sort the list
+/// first if its order does not matter.
 ///
 /// ```
 /// use cache_lock::{LockKey, LockKeyPart, PartWriter};
@@ -344,17 +356,36 @@ pub struct PartWriter<'a> {
     key: &'a mut KeyBuilder,
     end: Option<char>,
     escape: char,
+    /// The last thing written is a value, so another must not follow directly.
+    ends_in_value: bool,
 }
 
 impl<'a> PartWriter<'a> {
     fn new(key: &'a mut KeyBuilder, end: Option<char>) -> Self {
         // If the part ends at a `%`, that sign cannot also begin an escape.
         let escape = if end == Some('%') { '~' } else { '%' };
-        Self { key, end, escape }
+        Self { key, end, escape, ends_in_value: false }
+    }
+
+    /// Appends a value that is not empty.
+    fn push_value(&mut self, write: impl FnOnce(&mut Self)) {
+        self.key.lacks_separator |= self.ends_in_value;
+        write(self);
+        self.ends_in_value = true;
+    }
+
+    fn push_separator(&mut self) {
+        self.key.push(':');
+        self.ends_in_value = false;
     }
 
     /// Appends text to the part.
+    ///
+    /// Any text counts as a separator between two values, even an empty one. So you must make sure
+    /// that different values still give different keys.
     pub fn push_str(&mut self, text: &str) {
+        self.ends_in_value = false;
+
         let Self { escape, end, .. } = *self;
         let is_special = |c: char| {
             matches!(c, '%' | ':' | '{' | '}') || c == escape || c.is_control() || Some(c) == end
@@ -399,19 +430,21 @@ impl fmt::Debug for PartWriter<'_> {
 
 impl LockKeyPart for str {
     fn write_part(&self, part: &mut PartWriter<'_>) {
-        part.push_str(self);
+        if !self.is_empty() {
+            part.push_value(|part| part.push_str(self));
+        }
     }
 }
 
 impl LockKeyPart for String {
     fn write_part(&self, part: &mut PartWriter<'_>) {
-        part.push_str(self);
+        self.as_str().write_part(part);
     }
 }
 
 impl LockKeyPart for char {
     fn write_part(&self, part: &mut PartWriter<'_>) {
-        part.push_str(self.encode_utf8(&mut [0; 4]));
+        self.encode_utf8(&mut [0; 4]).write_part(part);
     }
 }
 
@@ -420,8 +453,10 @@ macro_rules! displayed {
         $(#[$attribute])*
         impl LockKeyPart for $type {
             fn write_part(&self, part: &mut PartWriter<'_>) {
-                // `PartWriter` never fails.
-                let _ = write!(part, "{self}");
+                part.push_value(|part| {
+                    // `PartWriter` never fails.
+                    let _ = write!(part, "{self}");
+                });
             }
         }
     )+};
@@ -469,7 +504,7 @@ macro_rules! tuples {
             fn write_part(&self, part: &mut PartWriter<'_>) {
                 self.0.write_part(part);
                 $(
-                    part.key.push(':');
+                    part.push_separator();
                     self.$field.write_part(part);
                 )+
             }

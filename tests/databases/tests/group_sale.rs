@@ -69,8 +69,7 @@ async fn stale_holder_sells_nothing() {
 
     let output = start(PROGRAM, &redis, &mongo).finish();
     assert_eq!(output.code, Some(1), "{output:?}");
-    // The program prints the first error. That is either the body's own error, or the copy of its
-    // text that another caller of the group received.
+    // A lone call gets the body's own error, and for a larger group the log has its text.
     let texts = ["Stale", "a newer holder has written"];
     assert!(texts.iter().any(|text| output.stderr.contains(text)), "{output:?}");
     assert_eq!(stock_and_orders(&db).await, (300, 0));

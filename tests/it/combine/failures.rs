@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
     store::{loss, on_each_store},
     timing::validity,
@@ -16,8 +17,7 @@ use crate::common::{
 on_each_store!(
     body_is_cancelled_with_its_last_caller,
     last_caller_cancels_the_body_without_its_runtime,
-    oldest_waiting_caller_gets_the_error,
-    oldest_caller_gets_the_panic,
+    lone_call_gets_the_error_or_the_panic,
     wrong_number_of_results_fails_all,
     shutdown_refuses_waiting_calls,
     settings_that_contradict_a_group_are_refused
@@ -27,6 +27,8 @@ simulated! {
     each_store:
         call_that_leaves_before_its_group_is_not_processed,
         started_group_outlasts_timeouts_and_dropped_callers,
+        failure_of_a_shared_body_is_logged_and_reaches_no_caller,
+        last_caller_of_a_shared_body_does_not_get_its_error,
         loss_reaches_the_whole_group;
 }
 
@@ -106,25 +108,45 @@ async fn last_caller_cancels_the_body_without_its_runtime(store: TestStore) {
     });
 }
 
-async fn oldest_waiting_caller_gets_the_error(store: TestStore) {
+async fn lone_call_gets_the_error_or_the_panic(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    let failed = Arc::clone(&shop).sell(PATIENT, vec![1, FAILS]).await;
+    assert!(matches!(failed, Err(Error::OfBody)), "{failed:?}");
+
+    let panicked = tokio::spawn(shop.sell(PATIENT, vec![1, PANICS])).await;
+    let payload = panicked.expect_err("it panics").into_panic();
+    assert_eq!(payload.downcast_ref::<&str>(), Some(&"out of ink"));
+    assert_eq!(store.records(), 0);
+}
+
+/// The failure may concern the item of another caller, and quote it.
+async fn failure_of_a_shared_body_is_logged_and_reaches_no_caller(store: TestStore) {
+    let log = Log::record();
+
+    for (item, text, reason) in
+        [(FAILS, "the database is gone", "returned an error"), (PANICS, "out of ink", "panicked")]
+    {
+        let shop = Shop::open(&store).await;
+        for call in shop.group_of(PATIENT, &[1, item, 2]).await {
+            let sold = call.await.expect("no panic");
+            assert!(!format!("{sold:?}").contains(text), "{sold:?}");
+            assert_group_failed(sold, reason);
+        }
+
+        let logged = log.matching(|record| record.field("error").contains(text));
+        assert!(matches!(&logged[..], [only] if only.level == tracing::Level::WARN), "{logged:?}");
+    }
+}
+
+async fn last_caller_of_a_shared_body_does_not_get_its_error(store: TestStore) {
     let shop = Shop::gated(&store).await;
-    let [gone, oldest, other] =
-        shop.group_of(PATIENT, &[1, 2, FAILS]).await.try_into().expect("three");
+    let [gone, last] = shop.group_of(PATIENT, &[FAILS, 1]).await.try_into().expect("two");
     shop.wait_for_groups(1).await;
     gone.abort();
     gone.await.expect_err("it is cancelled");
-    shop.gate.add_permits(1);
-    assert!(matches!(oldest.await.expect("no panic"), Err(Error::OfBody)));
-    assert_group_failed(other.await.expect("no panic"), "the database is gone");
-}
 
-async fn oldest_caller_gets_the_panic(store: TestStore) {
-    let shop = Shop::open(&store).await;
-    let [oldest, other] = shop.group_of(PATIENT, &[1, PANICS]).await.try_into().expect("two");
-    let payload = oldest.await.expect_err("it panics").into_panic();
-    assert_eq!(payload.downcast_ref::<&str>(), Some(&"out of ink"));
-    assert_group_failed(other.await.expect("no panic"), "panicked: out of ink");
-    assert_eq!(store.records(), 0);
+    shop.gate.add_permits(1);
+    assert_group_failed(last.await.expect("no panic"), "returned an error");
 }
 
 async fn wrong_number_of_results_fails_all(store: TestStore) {

@@ -80,6 +80,12 @@ async fn call(locks: LockManager, ledger: Arc<Ledger>, items: Vec<u32>, mut rand
             );
             Fate::Sold
         }
+        // Only a lone call gets the panic itself.
+        Ok(Ok(Err(Error::Lock(LockError::GroupFailed { reason, .. }))))
+            if reason.contains("panicked") =>
+        {
+            Fate::Panicked
+        }
         Ok(Ok(Err(Error::OfBody | Error::Lock(LockError::GroupFailed { .. })))) => Fate::Failed,
         Ok(Ok(Err(Error::Lock(error)))) => {
             assert!(error.is_retryable(), "{error}");

@@ -143,6 +143,37 @@ async fn label_escapes_the_control_characters_of_a_prefix() {
     assert!(text.contains("u{1b}b") && !text.contains('\u{1b}'), "{text}");
 }
 
+#[tokio::test]
+async fn key_without_a_colon_is_no_label_unless_it_was_declared() {
+    #[cache_lock::cache_lock(prefix = "nightly")]
+    async fn nightly() -> Result<(), LockError> {
+        Ok(())
+    }
+
+    #[cache_lock::cache_lock(exact_key = address)]
+    async fn mail(address: &str) -> Result<(), LockError> {
+        Ok(())
+    }
+
+    let recorder = recorder();
+    let _local = set_default_local_recorder(&recorder);
+    let builder = LockManager::builder().options_for("scheduler", LockOptions::new());
+    let locks = builder.in_memory(cache_lock::MemoryStore::new()).expect("the settings are valid");
+
+    locks.scope(nightly()).await.expect("it is free");
+    locks.scope(mail("ann@example.com")).await.expect("it is free");
+    for key in ["bob@example.com", "scheduler"] {
+        drop(locks.lock(key).await.expect("it is free"));
+    }
+
+    let acquired = ["nightly", "scheduler", "other"].map(|prefix| {
+        let name = format!("cache_lock_acquisitions_total{{prefix={prefix},outcome=acquired}}");
+        number(&recorder, &name)
+    });
+    assert_eq!(acquired, [1.0, 1.0, 2.0]);
+    assert!(!recorder.handle().render().contains("example.com"));
+}
+
 /// A nightly job reads its record first, so in an outage it sends no other request.
 #[cfg(feature = "serde")]
 #[test]
@@ -252,7 +283,7 @@ async fn groups_count_with_their_items(store: TestStore) {
 }
 
 async fn exact_keys_leave_the_labels_to_other_prefixes(store: TestStore) {
-    #[cache_lock::cache_lock(exact_key = format!("JOB_{id}"))]
+    #[cache_lock::cache_lock(exact_key = format!("JOB_{id}:run"))]
     async fn run(id: u32) -> Result<(), LockError> {
         Ok(())
     }
@@ -331,7 +362,7 @@ async fn label_values_are_bounded(store: TestStore) {
     let _local = set_default_local_recorder(&recorder);
     let locks = store.manager().await;
     for number in 0..200 {
-        let key = format!("job-{number}");
+        let key = format!("job-{number}:1");
         release(locks.acquire(key, &PATIENT).await.expect("it is free")).await;
     }
     let numbers = numbers(&recorder);
@@ -410,9 +441,9 @@ async fn failed_calls_count() {
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     // This call registers the prefix. A failure could do so on the manager's thread, which does not
     // have the test's recorder.
-    release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;
+    release(locks.acquire("job:1", &PATIENT).await.expect("it is free")).await;
     server.kill();
-    locks.try_acquire("job", &LockOptions::new()).await.expect_err("there is no server");
+    locks.try_acquire("job:1", &LockOptions::new()).await.expect_err("there is no server");
     assert_eq!(number(&recorder, "cache_lock_acquisitions_total{prefix=job,outcome=failed}"), 1.0);
 }
 
@@ -447,7 +478,7 @@ async fn page_has_each_metric() {
     let _local = set_default_local_recorder(&recorder);
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
-    release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;
+    release(locks.acquire("job:1", &PATIENT).await.expect("it is free")).await;
     let text = recorder.handle().render();
     let names = |start| {
         let lines = text.lines().filter_map(move |line| line.strip_prefix(start));
@@ -490,6 +521,6 @@ impl Recorder for Panicking {
 async fn locking_works_if_recorder_panics() {
     let _local = set_default_local_recorder(&Panicking);
     let locks = LockManager::in_memory();
-    release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;
+    release(locks.acquire("job:1", &PATIENT).await.expect("it is free")).await;
     assert_eq!(locks.stats().acquired, 1);
 }

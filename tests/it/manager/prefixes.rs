@@ -100,3 +100,49 @@ fn pattern_in_place_of_a_prefix_is_warned_of() {
         matches!(&warnings[..], [only] if only.message().contains(r#"write `options_for("suite", ..)`"#))
     );
 }
+
+const HOLDS: LockOptions = NONE.hold_at_least(hours(1));
+
+fn build(calls: &[(&str, LockOptions)]) -> Result<LockManager, LockError> {
+    let mut builder = LockManager::builder();
+    for (prefix, options) in calls {
+        builder = builder.options_for(prefix, *options);
+    }
+    builder.in_memory(MemoryStore::new())
+}
+
+#[test]
+fn options_that_drop_hold_at_least_are_refused() {
+    let other = NONE.expire(hours(2));
+
+    for (calls, named) in [
+        (&[("job", HOLDS), ("job:", other)][..], "`job`"),
+        (&[("job", HOLDS), ("job", other), ("job", other)], "`job`"),
+        (&[("job", HOLDS), ("job:eu:mail", other)], "`job:eu:mail`"),
+        (&[("job:mail", other), ("job", HOLDS)], "`job:mail`"),
+    ] {
+        let error = build(calls).expect_err("a job would run twice");
+        assert!(matches!(error, LockError::InvalidOption { option: "hold_at_least", .. }));
+        assert!(error.to_string().contains(named) && error.to_string().contains("zero"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn options_that_set_their_own_hold_at_least_are_accepted() {
+    let frees = NONE.hold_at_least(Duration::ZERO);
+
+    for (calls, is_kept) in [
+        (&[("job", NONE), ("job", HOLDS)][..], true),
+        (&[("job", HOLDS), ("job:mail", HOLDS.expire(hours(2)))], true),
+        (&[("job", NONE), ("job:mail", HOLDS)], true),
+        (&[("job", HOLDS), ("jobs", NONE)], true),
+        (&[("job", HOLDS), ("job", frees)], false),
+        (&[("job", HOLDS), ("job:mail", frees), ("job:mail:1", NONE)], false),
+    ] {
+        let locks = build(calls).expect("nothing is dropped by accident");
+        locks.run("job:mail:1", &NONE, async |_| ()).await.expect("it is free");
+
+        let again = locks.try_lock("job:mail:1").await.expect("no failure");
+        assert_eq!(again.is_none(), is_kept, "{calls:?}");
+    }
+}

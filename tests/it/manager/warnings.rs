@@ -1,13 +1,14 @@
 //! The warnings for a dropped body, and for a server that may evict locks.
 
-use std::future::pending;
+use std::{future::pending, ops::ControlFlow};
 
-use cache_lock::{LockError, LockManager, MemoryStore, cache_lock};
+use cache_lock::{LockError, LockGuard, LockManager, MemoryStore, cache_lock};
 use test_support::{Data, Proxy, RedisBuilder, RedisServer, Verdict};
 use tokio::time::{sleep, timeout};
 
 use crate::common::{
     log::{Log, Record},
+    poll::assert_pending,
     simulated::{ms, simulated},
     store::{PATIENT, release},
 };
@@ -145,4 +146,33 @@ async fn server_that_cannot_evict_or_does_not_say_is_not_reported() {
 
     assert_eq!(warnings(&log, "eviction").len(), 0);
     assert_eq!(warnings(&log, "no_fencing").len(), 3);
+}
+
+#[tokio::test]
+async fn campaigns_of_one_manager_for_one_key_cause_one_warning() {
+    let log = Log::record();
+    let warnings = || {
+        let about_key = log.about(&"chair".into());
+        about_key.iter().filter(|record| record.message().contains("`lead`")).count()
+    };
+    let campaign = |locks: &LockManager, key: &'static str| {
+        let locks = locks.clone();
+        let term = async |_: &LockGuard| pending::<ControlFlow<()>>().await;
+
+        let mut campaign = Box::pin(async move { locks.lead(key, &PATIENT, term).await });
+        assert_pending(&mut campaign);
+        campaign
+    };
+
+    let locks = LockManager::in_memory();
+    drop(campaign(&locks, "chair"));
+    let _first = campaign(&locks, "chair");
+    let _unrelated = [campaign(&locks, "deputy"), campaign(&LockManager::in_memory(), "chair")];
+    assert_eq!(warnings(), 0);
+
+    drop(campaign(&locks, "chair"));
+    assert_eq!(warnings(), 1);
+
+    let _further = [campaign(&locks, "chair"), campaign(&locks, "chair")];
+    assert_eq!(warnings(), 1);
 }

@@ -355,6 +355,25 @@ async fn withdrawn_right_loses_no_lock() {
     wait_until("it is released in the background", || server.cli(&["EXISTS", "room:42"]) == "0");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawn_right_loses_no_lock_of_a_set() {
+    let rules = format!("{RULES} +exists");
+    let server = RedisServer::builder().user("app", "word", &rules).start();
+    let locks = LockManager::connect(&server.url_of_user("app")).await.expect("the user is let in");
+    let set = locks.acquire_all(["room:1", "room:2"], &ONCE).await.expect("they are free");
+    let records = || server.cli(&["EXISTS", "room:1", "room:2"]);
+
+    server.cli(&["ACL", "SETUSER", "app", "-get"]);
+    let error = set.release().await.expect_err("it is forbidden");
+    let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Denied, "{error}");
+    assert_eq!(records(), "2");
+
+    server.cli(&["ACL", "SETUSER", "app", "+get"]);
+    wait_until("they are released in the background", || records() == "0");
+    assert_eq!(locks.stats().lost, 0);
+}
+
 /// Acquiring a free lock with a stale waiting list needs no read of its record, so a denied `GET`
 /// leaves no record behind.
 #[tokio::test(flavor = "multi_thread")]

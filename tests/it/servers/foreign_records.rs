@@ -3,7 +3,9 @@
 
 use std::ops::ControlFlow;
 
-use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome};
+use cache_lock::{
+    BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome, cache_lock,
+};
 use test_support::{LONG_LEASE, RedisServer};
 
 use crate::common::{
@@ -121,6 +123,46 @@ async fn record_without_expiry_is_held_and_reported() {
     assert!(!error.to_string().contains("expiry"), "{error}");
 }
 
+/// A job that was skipped for such a record would never run.
+#[tokio::test(flavor = "multi_thread")]
+async fn record_without_expiry_is_an_error_for_calls_that_skip() {
+    #[cache_lock(prefix = "room", key = "1", skip_if_locked, with = locks)]
+    async fn job(locks: &LockManager) -> Result<Option<()>, LockError> {
+        Ok(Some(()))
+    }
+
+    #[cache_lock(prefix = "room", keys = [0, 1], skip_if_locked, with = locks)]
+    async fn job_on_set(locks: &LockManager) -> Result<Option<()>, LockError> {
+        Ok(Some(()))
+    }
+
+    async fn are_skipped(locks: &LockManager) -> [Result<bool, LockError>; 7] {
+        let handle = locks.clone();
+        let blocking = move || handle.blocking().try_lock("room:1").map(|guard| guard.is_none());
+
+        [
+            job(locks).await.map(|ran| ran.is_none()),
+            job_on_set(locks).await.map(|ran| ran.is_none()),
+            locks.try_lock("room:1").await.map(|guard| guard.is_none()),
+            locks.try_acquire_unfenced("room:1", &ONCE).await.map(|guard| guard.is_none()),
+            locks.try_acquire_read("room:1", &ONCE).await.map(|guard| guard.is_none()),
+            locks.try_acquire_permit("room:1", 2, &ONCE).await.map(|guard| guard.is_none()),
+            tokio::task::spawn_blocking(blocking).await.expect("no panic"),
+        ]
+    }
+
+    let (server, locks) = start().await;
+    server.cli(&["SET", "room:1", "other data"]);
+    for result in are_skipped(&locks).await {
+        assert!(matches!(result, Err(LockError::Contended { no_expiry: true, .. })), "{result:?}");
+    }
+
+    server.cli(&["PEXPIRE", "room:1", "3600000"]);
+    for result in are_skipped(&locks).await {
+        assert!(matches!(result, Ok(true)), "{result:?}");
+    }
+}
+
 /// A stranger deletes a lock that is held, and puts something else in its place.
 #[tokio::test]
 async fn replacement_of_held_lock_is_left_alone() {
@@ -151,7 +193,7 @@ async fn record_without_expiry_causes_one_warning() {
     server.cli(&["SET", "expiring", "1", "EX", "100"]);
 
     for key in ["skipped", "expiring", "skipped"] {
-        assert!(locks.try_acquire(key, &ONCE).await.expect("no failure").is_none());
+        locks.acquire(key, &ONCE).await.expect_err("it is taken");
     }
     let campaign = locks.lead("led", &ONCE, async |_| ControlFlow::Break(()));
     assert!(tokio::time::timeout(ms(10_000), campaign).await.is_err());

@@ -93,7 +93,7 @@ pub(crate) fn check_keys(
     if let Some(key) = held.iter().find(|key| keys.binary_search(key).is_ok()) {
         let outer = scope::enclosing_on(manager.id, key).map(|body| body.lease.settings.lane);
         let is_upgrade = outer == Some(Lane::Read) && lane == Lane::Exclusive;
-        return Err(LockError::Nested { key: key.clone(), is_upgrade, cycle: None });
+        return Err(LockError::nested(key.clone(), is_upgrade));
     }
 
     // A caller that does not wait cannot deadlock.

@@ -18,7 +18,7 @@ use tracing::field::Empty;
 use crate::{
     api::guard::UnfencedGuard,
     driver::Running,
-    engine::{key_queues::Wait, manager_core::Core},
+    engine::{key_queues::Wait, manager_core::Core, scope},
     types::{
         error::{BackendError, LockError},
         key::LockKey,
@@ -140,6 +140,7 @@ impl<'a> AcquireCall<'a> {
                     holder,
                     label,
                     cause,
+                    is_inner: scope::is_in_body(),
                 })
             }
             Err(Refusal::Backend(error)) => {

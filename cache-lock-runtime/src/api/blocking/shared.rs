@@ -26,7 +26,8 @@ impl BlockingLockManager {
     /// key.
     ///
     /// # Errors
-    /// The same as [`acquire_read`](Self::acquire_read), except for [`LockError::Contended`].
+    /// The same as [`acquire_read`](Self::acquire_read). It returns
+    /// [`LockError::Contended`] only if the key has no expiry.
     pub fn try_acquire_read(
         &self,
         key: impl Into<LockKey>,
@@ -52,7 +53,8 @@ impl BlockingLockManager {
     /// Acquires a permit without waiting, or returns `None` if none is free.
     ///
     /// # Errors
-    /// The same as [`acquire_permit`](Self::acquire_permit), except for [`LockError::Contended`].
+    /// The same as [`acquire_permit`](Self::acquire_permit). It returns
+    /// [`LockError::Contended`] only if the key has no expiry.
     pub fn try_acquire_permit(
         &self,
         key: impl Into<LockKey>,

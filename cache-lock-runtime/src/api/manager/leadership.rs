@@ -26,6 +26,10 @@ impl LockManager {
     /// unreachable, and log one warning for each outage. Each candidate sends one request a
     /// second. On a quorum, it polls each server about 20 times a second.
     ///
+    /// Give each kind of work its own key. If two calls of one manager have the same key, only one
+    /// runs at a time, and the manager logs a warning. It also warns if the key has no expiry, and
+    /// the candidates then wait until that key is deleted.
+    ///
     /// If the options have [`OnLost::Finish`](crate::OnLost::Finish), also through `options_for`, the
     /// term must watch [`lost`](LockGuard::lost). Otherwise each loss adds a leader.
     ///
@@ -72,6 +76,7 @@ impl LockManager {
     ) -> Result<T, LockError> {
         let key = key.into();
         let options = options.for_term();
+        let _campaign = self.core.campaigns.begin(&key);
 
         loop {
             match self.run(key.clone(), &options, &mut term).await {

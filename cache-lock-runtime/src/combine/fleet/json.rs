@@ -6,7 +6,10 @@ mod unordered;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::util::fingerprint::{fingerprint, why_changed};
+use crate::util::{
+    fingerprint::{fingerprint, why_changed},
+    json_error,
+};
 
 /// A type that `fleet` can send to another process.
 #[diagnostic::on_unimplemented(
@@ -56,7 +59,7 @@ pub(super) fn decode_whole<T: Json>(line: &[u8]) -> Option<T> {
 }
 
 fn text(error: serde_json::Error) -> String {
-    error.to_string()
+    json_error::describe(&error)
 }
 
 pub(super) fn failure_line(reason: &str) -> String {

@@ -17,7 +17,7 @@ pub(crate) struct Counted;
 pub(crate) struct LockMetrics;
 
 impl LockMetrics {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new<'a>(_: impl Iterator<Item = &'a str>) -> Self {
         Self
     }
 

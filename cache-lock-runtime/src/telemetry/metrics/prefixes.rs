@@ -1,6 +1,7 @@
 //! Maps key prefixes to label values. The number of values is bounded, whatever the keys are.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::{
         OnceLock,
@@ -32,15 +33,19 @@ pub(super) struct Prefixes<T> {
     places: Box<[OnceLock<Known<T>>]>,
     room: AtomicUsize,
     room_for_exact: AtomicUsize,
+    /// The prefixes of `options_for`. Any other key without a prefix may be a user's value, such as
+    /// an e-mail address, so it gets [`OTHER`].
+    declared: BTreeSet<Box<str>>,
 }
 
 /// A prefix's name and value.
 type Known<T> = (Box<str>, T);
 
 impl<T> Prefixes<T> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new<'a>(declared: impl Iterator<Item = &'a str>) -> Self {
         let places = (0..=PLACES).map(|_| OnceLock::new()).collect();
-        Self { places, room: MOST.into(), room_for_exact: MOST_EXACT.into() }
+        let declared = declared.map(Box::from).collect();
+        Self { places, room: MOST.into(), room_for_exact: MOST_EXACT.into(), declared }
     }
 
     pub(super) fn get(&self, prefix: Prefix) -> Option<&T> {
@@ -50,7 +55,11 @@ impl<T> Prefixes<T> {
     /// Returns the slot of a key's prefix. If the prefix is new and there is room, `value` creates its
     /// value.
     pub(super) fn place(&self, key: &LockKey, value: impl Fn(&str) -> T) -> Prefix {
-        let name = key.prefix();
+        let name = match key.prefix() {
+            Some(prefix) => prefix,
+            None if self.declared.contains(key.as_str()) => key.as_str(),
+            None => return self.other(value),
+        };
         let room = if key.is_exact() { &self.room_for_exact } else { &self.room };
 
         let mut place = hash(name);
@@ -112,13 +121,13 @@ mod tests {
     use super::*;
 
     fn name<'a>(prefixes: &'a Prefixes<String>, name: &str) -> &'a str {
-        let place = prefixes.place(&name.into(), str::to_owned);
+        let place = prefixes.place(&LockKey::new(name).part(1), str::to_owned);
         prefixes.get(place).expect("it was just made")
     }
 
     #[test]
     fn prefixes_beyond_the_bound_share_one() {
-        let prefixes = Prefixes::new();
+        let prefixes = Prefixes::new(std::iter::empty());
         for number in 0..10_000 {
             let job = format!("job-{number}");
             let expected = if number < MOST { job.as_str() } else { OTHER };
@@ -131,7 +140,7 @@ mod tests {
 
     #[test]
     fn callers_at_once_find_the_same_prefix() {
-        let prefixes = Prefixes::new();
+        let prefixes = Prefixes::new(std::iter::empty());
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {

@@ -48,9 +48,10 @@ struct PrefixMetrics {
 }
 
 impl LockMetrics {
-    pub(crate) fn new() -> Self {
+    /// `declared` are the prefixes of `options_for`.
+    pub(crate) fn new<'a>(declared: impl Iterator<Item = &'a str>) -> Self {
         catch_panic(describe);
-        Self { prefixes: Prefixes::new() }
+        Self { prefixes: Prefixes::new(declared) }
     }
 
     pub(crate) fn prefix(&self, key: &LockKey) -> Prefix {

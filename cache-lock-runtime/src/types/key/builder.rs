@@ -14,6 +14,8 @@ pub struct KeyBuilder {
     len: usize,
     /// All of the text, if it is too long for the stack.
     spilled: Option<String>,
+    /// A part has written two values without a separator.
+    pub(super) lacks_separator: bool,
 }
 
 impl KeyBuilder {
@@ -26,7 +28,8 @@ impl KeyBuilder {
 
     #[inline]
     pub(super) fn with_header(header: Header, text: &str) -> Self {
-        let mut key = Self { start: [0; INLINE], len: Header::LEN, spilled: None };
+        let mut key =
+            Self { start: [0; INLINE], len: Header::LEN, spilled: None, lacks_separator: false };
         key.start[..Header::LEN].copy_from_slice(&header.bytes());
         key.push_str(text);
         key
@@ -50,6 +53,10 @@ impl KeyBuilder {
     /// The key.
     #[must_use]
     pub fn finish(&self) -> LockKey {
+        if self.lacks_separator {
+            return Self::with_header(Header::NO_SEPARATOR, self.as_str()).finish();
+        }
+
         LockKey { stored: Arc::from(self.stored()) }
     }
 

@@ -3,8 +3,8 @@
 //! Metrics and the check of the lock order need that length. As a field, it would make a key 50%
 //! larger, and a `LockError` larger than its documented size.
 
-/// The length plus one, as two ASCII characters of seven bits each. The lowest and the highest value
-/// are reserved for keys that were given as one string.
+/// The length plus one, as two ASCII characters of seven bits each. The lowest value and the two
+/// highest are reserved for the constants.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header([u8; Self::LEN]);
 
@@ -13,12 +13,14 @@ impl Header {
     pub(super) const NO_PREFIX: Self = Self([0, 0]);
     /// One string from `exact_key`.
     pub(super) const EXACT: Self = Self([0x7f, 0x7f]);
+    /// The key is invalid, since a part has written two values without a separator.
+    pub(super) const NO_SEPARATOR: Self = Self([0x7f, 0x7e]);
 
     /// A prefix whose length does not fit belongs to a key that is too long anyway.
     #[inline]
     pub(super) fn new(prefix_len: usize) -> Self {
         match prefix_len + 1 {
-            stored @ ..0x3fff => Self([(stored >> 7) as u8, (stored & 0x7f) as u8]),
+            stored @ ..0x3ffe => Self([(stored >> 7) as u8, (stored & 0x7f) as u8]),
             _ => Self::NO_PREFIX,
         }
     }
@@ -30,7 +32,7 @@ impl Header {
     /// Reads the header at the start of `stored`. Returns `None` if the key has no declared prefix.
     pub(super) fn prefix_len(stored: &str) -> Option<usize> {
         match Self(*stored.as_bytes().first_chunk()?) {
-            Self::NO_PREFIX | Self::EXACT => None,
+            Self::NO_PREFIX | Self::EXACT | Self::NO_SEPARATOR => None,
             Self([high, low]) => {
                 let len_plus_one = (usize::from(high) << 7) | usize::from(low);
                 Some(len_plus_one - 1)

@@ -22,6 +22,9 @@ pub enum KeyProblem {
     /// The key has a hash tag and ends in `:fence`, `:waiting` or `:result`, which are reserved for
     /// the auxiliary keys of other locks.
     Reserved,
+    /// A [`LockKeyPart`](super::LockKeyPart) has written two values with nothing between them, so
+    /// `12` and `3` would have the same key as `1` and `23`.
+    NoSeparator,
 }
 
 impl fmt::Display for KeyProblem {
@@ -36,6 +39,9 @@ impl fmt::Display for KeyProblem {
             ),
             Self::Reserved => f.write_str(
                 "has a hash tag and ends in `:fence`, `:waiting` or `:result`, which are reserved; choose another suffix",
+            ),
+            Self::NoSeparator => f.write_str(
+                "has a `LockKeyPart` that writes two values without a separator, so other values could give the same key; write them as a tuple, which puts `:` between them, or call `part.push_str(\"\")` between them to keep this key",
             ),
         }
     }

@@ -104,11 +104,11 @@ fn the_prefix_is_the_declared_one_or_the_text_before_the_first_colon() {
         (KeyBuilder::new("shop:nightly").finish(), "shop:nightly"),
         (key("shop:eu").part("a").part(7), "shop:eu"),
         (key("shop:eu:a:7"), "shop"),
-        (key("job"), "job"),
-        (key(""), ""),
     ] {
-        assert_eq!(key.prefix(), prefix, "{key}");
+        assert_eq!(key.prefix(), Some(prefix), "{key}");
     }
+
+    assert_eq!(key("ann@example.com").prefix(), None);
 }
 
 #[test]

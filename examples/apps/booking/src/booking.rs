@@ -352,6 +352,8 @@ impl BookingError {
     /// The API error for a request that attempted `write`.
     fn response(self, write: Write) -> ApiError {
         match self {
+            // `may_have_taken_effect` is true for a refusal of the slot's lock, since the user's lock
+            // encloses it. But nothing is booked before both are held.
             Self::Lock(error) if error.is_contended() => ApiError::Locked,
             // The section may already have sent its write to the database.
             Self::Lock(error) if error.is_lost() => ApiError::OutcomeOpen(write),

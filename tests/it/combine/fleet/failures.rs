@@ -28,22 +28,33 @@ simulated! {
 async fn error_of_the_body_goes_only_to_a_lone_call() {
     let store = TestStore::redis();
     let shop = Shop::open();
+    let log = Log::record();
     let ([leader, member, _], holder) = gathering(&store).await;
     let server = server_of(&store);
     let calls =
         [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[BAD], 3).await];
+    let group = format!("stock:{{stock:7}}:{}.group:result", open_group(server));
+    let lacks_text = |sold: &Sold| {
+        is_group_failed(sold, "returned an error") && !is_group_failed(sold, "BadItem")
+    };
 
     drop(holder);
     for call in calls {
-        assert!(is_group_failed(&call.await.expect("no panic"), "BadItem"));
+        assert!(lacks_text(&call.await.expect("no panic")));
     }
+
+    // Each release reads a line that begins with `!` as a failure.
+    let verdict = server.cli(&["HGETALL", &group]);
+    assert!(verdict.contains("\n!its body") && !verdict.contains("BadItem"), "{verdict}");
+    assert_eq!(log.matching(|record| record.field("error").contains("BadItem")).len(), 1);
+
     assert!(matches!(shop.call(&member, &[BAD]).await, Err(Error::BadItem)));
 
     let locks = LockManager::in_memory();
     let holder = locks.lock(KEY).await.expect("it is free");
     let (first, second, _) =
         tokio::join!(shop.call(&locks, &[1]), shop.call(&locks, &[BAD]), holder.release());
-    assert!(is_group_failed(&first, "BadItem") && is_group_failed(&second, "BadItem"));
+    assert!(lacks_text(&first) && lacks_text(&second));
 }
 
 async fn failure_names_the_leader_and_shows_in_the_span_of_each_call() {
@@ -66,7 +77,7 @@ async fn failure_names_the_leader_and_shows_in_the_span_of_each_call() {
     let spans = log.matching(|record| record.span == Some("cache_lock.fleet"));
     assert_eq!(Vec::from_iter(spans.iter().map(|span| span.field("outcome"))), [r#""failed""#; 2]);
 
-    let events = log.matching(|record| record.field("error").contains("BadItem"));
+    let events = log.matching(|record| record.field("error").contains("returned an error"));
     assert_eq!(events.len(), 2);
     assert!(events.iter().all(|event| event.within == ["cache_lock.fleet"]));
 }

@@ -1,11 +1,13 @@
 //! Items and results that JSON would change, and parcels of other functions.
 
 use super::*;
+use crate::common::log::Log;
 
 simulated! {
     alone:
         changed_item_runs_locally_and_changed_result_is_an_error,
         changed_result_fails_only_its_own_member,
+        error_of_serde_quotes_no_item_or_result,
         parcel_of_another_type_is_returned,
         parcel_with_an_unknown_field_is_returned,
         only_calls_of_one_function_share_a_group,
@@ -53,6 +55,30 @@ async fn changed_result_fails_only_its_own_member() {
     let results = futures_util::future::join_all(calls).await;
     let results = Vec::from_iter(results.into_iter().map(|result| result.expect("no panic").ok()));
     assert_eq!(results, [Some(vec![Some(1.0)]), None, Some(vec![Some(0.5)])]);
+}
+
+async fn error_of_serde_quotes_no_item_or_result() {
+    /// It is written as a string, and read as a number.
+    #[derive(Debug, serde::Serialize, serde::Deserialize)]
+    struct Card(#[serde(serialize_with = "as_secret")] u8);
+
+    fn as_secret<S: serde::Serializer>(_: &u8, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str("sk_live")
+    }
+
+    #[cache_lock(prefix = "card", combine = cards, fleet = "charge")]
+    async fn charge(cards: Vec<Card>) -> Result<Vec<Card>, LockError> {
+        Ok(cards)
+    }
+
+    let log = Log::record();
+    let charged = LockManager::in_memory().scope(charge(vec![Card(1)])).await;
+    let error = charged.expect_err("the result cannot be read").to_string();
+    let warnings = log.matching(|record| record.field("fleet") == "charge");
+
+    for text in [&error, warnings[0].field("reason")] {
+        assert!(text.contains("line 1") && !text.contains("sk_live"), "{text}");
+    }
 }
 
 async fn parcel_of_another_type_is_returned() {

@@ -68,7 +68,7 @@ async fn old_primary_is_left_when_the_name_moves_to_the_new_one() {
     let locks = LockManager::connect(&name.url()).await.expect("it runs");
     release(first_try(&locks, "room:1").await).await;
 
-    new.cli(&["SET", "room:1", "rival"]);
+    new.cli(&["SET", "room:1", "rival", "EX", "3600"]);
     name.report(&[("0, 16383", &[&of_new, &of_old])]);
     name.address.lead_to(new.port());
     sleep(ms(41_000)).await;

@@ -16,7 +16,7 @@ impl PurchaseError {
             }
             Self::Lock(LockError::Backend { source, .. }) => format!("no lock: {source}"),
             Self::Lock(LockError::Lost { reason, .. }) => format!("the lock was lost: {reason}"),
-            // The cause names the item and the fencing token, so it differs between groups.
+            // The text names the leader, so it differs between groups.
             Self::Lock(LockError::GroupFailed { .. }) => "the buyer's group failed".to_owned(),
             Self::Lock(error) => error.to_string(),
             Self::Inventory(error) => error.reason(),

@@ -89,8 +89,7 @@ async fn stale_group_sells_nothing(inventory: impl Inventory) -> Result {
     assert_eq!(later?, [Bought]);
     let reasons: Vec<_> =
         frozen.into_iter().map(|late| late.expect_err("it is stale").reason()).collect();
-    assert!(reasons[0].starts_with("the fence refused"), "{reasons:?}");
-    assert_eq!(reasons[1..], ["the buyer's group failed"; 2]);
+    assert_eq!(reasons, ["the buyer's group failed"; 3]);
     sale.close(4, &[4]).await
 }
 

@@ -29,7 +29,7 @@ fn firing(alert: &str, prefix: &str) -> String {
 async fn campaign(locks: LockManager) {
     let options = LockOptions::new().expire(Duration::from_secs(5));
     let term = async |_: &LockGuard| pending::<ControlFlow<()>>().await;
-    locks.lead("leader", &options, term).await.expect("it keeps campaigning");
+    locks.lead("leader:1", &options, term).await.expect("it keeps campaigning");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,7 +50,7 @@ async fn hung_job_first_failure_and_waiting_candidate_raise_alerts() {
     let locks = LockManager::connect(&redis.url()).await.expect("the server runs");
     tokio::spawn(campaign(locks.clone()));
     monitor.wait_for("the leader", r#"cache_lock_held{prefix="leader"} == 1"#).await;
-    let hung = locks.lock("hung").await.expect("the lock is free");
+    let hung = locks.lock("hung:1").await.expect("the lock is free");
     monitor.wait_for("the hung job", &firing("CacheLockHeldLong", "hung")).await;
     let of_leader = r#"max_over_time(cache_lock_oldest_hold_seconds{prefix="leader"}[1h]) == 0"#;
     monitor.wait_for("a term that does not count", of_leader).await;
@@ -59,7 +59,7 @@ async fn hung_job_first_failure_and_waiting_candidate_raise_alerts() {
     monitor.wait_for("the gauges to return to 0", gauges).await;
 
     redis.kill();
-    assert!(locks.try_lock("nightly").await.is_err());
+    assert!(locks.try_lock("nightly:1").await.is_err());
     monitor.wait_for("the first call", &firing("CacheLockServerFails", "nightly")).await;
     // The former leader's own alert clears while the outage lasts.
     let lasting = format!(
