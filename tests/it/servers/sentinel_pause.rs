@@ -20,6 +20,10 @@ simulated! {
         renewals_and_releases_go_on,
         granted_lock_is_not_claimed,
         lock_is_not_passed,
+        lock_is_released_when_its_refused_pass_is_given_up,
+        shutdown_releases_in_the_pause,
+        waiting_set_or_share_reports_the_pause_and_leaves_nothing,
+        waiters_get_through_between_aborted_failovers,
         wait_that_ends_in_the_pause_is_no_contention,
         pause_ends_on_the_new_primary,
         pause_ends_when_each_sentinel_has_aborted,
@@ -223,5 +227,77 @@ async fn pause_lasts_five_seconds_at_most() {
         let guard = locks.acquire("room", &PATIENT).await.expect("it is free");
         assert!((ms(5000)..ms(5100)).contains(&begun.elapsed()), "{:?}", begun.elapsed());
         release(guard).await;
+    }
+}
+
+async fn lock_is_released_when_its_refused_pass_is_given_up() {
+    let service = Service::start();
+    let locks = service.manager().await;
+    let guard = locks.acquire("room", &ONCE).await.expect("it is free");
+    let waiting = tokio::spawn(acquiring(&locks, PATIENT.expire(ms(20_000)).timeout(ms(500))));
+
+    service.publish(0, BEGUN).await;
+    release(guard).await;
+    assert_paused(waiting.await.expect("no panic"));
+
+    sleep(ms(200)).await;
+    assert_eq!(service.old.cli(&["EXISTS", "room"]), "0");
+}
+
+async fn shutdown_releases_in_the_pause() {
+    let service = Service::start();
+    let locks = service.manager().await;
+    let guard = locks.acquire("room", &ONCE).await.expect("it is free");
+    let waiting = tokio::spawn(acquiring(&locks, PATIENT.expire(ms(20_000))));
+
+    service.publish(0, BEGUN).await;
+    release(guard).await;
+    sleep(ms(100)).await;
+
+    let begun = Instant::now();
+    locks.shutdown().await;
+    assert!(begun.elapsed() < ms(100), "{:?}", begun.elapsed());
+    assert!(waiting.await.expect("no panic").is_err());
+    assert_eq!(service.old.cli(&["EXISTS", "room"]), "0");
+}
+
+async fn waiting_set_or_share_reports_the_pause_and_leaves_nothing() {
+    let service = Service::start();
+    let [holder, other] = [service.manager().await, service.manager().await];
+    let _guard = holder.acquire("room", &ONCE).await.expect("it is free");
+    let options = PATIENT.timeout(ms(200));
+
+    for locks in [&holder, &other] {
+        let (set, reader, ()) = tokio::join!(
+            locks.acquire_all(["hall", "room"], &options),
+            locks.acquire_read("room", &options),
+            async {
+                sleep(ms(190)).await;
+                service.publish(0, BEGUN).await;
+            },
+        );
+        assert_paused(set);
+        assert_paused(reader);
+        assert_paused(locks.acquire_all(["hall", "room"], &ONCE).await);
+
+        sleep(ms(100)).await;
+        assert_eq!(service.old.cli(&["EXISTS", "hall"]), "0");
+        service.publish(0, "-failover-abort-no-good-slave").await;
+    }
+}
+
+async fn waiters_get_through_between_aborted_failovers() {
+    let service = Service::start();
+    let locks = service.manager().await;
+
+    for _ in 0..5 {
+        service.publish(0, BEGUN).await;
+        let waiting = tokio::spawn(acquiring(&locks, PATIENT));
+        sleep(ms(3000)).await;
+
+        service.publish(0, "-failover-abort-not-elected").await;
+        sleep(ms(150)).await;
+        assert!(waiting.is_finished());
+        release(waiting.await.expect("no panic").expect("it is free")).await;
     }
 }

@@ -138,12 +138,78 @@ async fn failover_of_another_service_pauses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_without_the_right_keeps_its_subscription_and_is_not_paused() {
+async fn user_without_the_right_keeps_its_subscription_and_follows_by_polling() {
+    let log = Log::record();
     let redis = ReplicatedRedis::start();
     let locks = connect_with_channels(&redis, "&+switch-master").await;
+    let leader = &redis.sentinels()[0];
+    assert_not_paused(&locks).await;
 
     begin_stuck_failover(&redis, "main");
+    eventually("the pause begins", || log.count(leader.port(), "a failover has begun") == 1).await;
+    assert_paused(locks.try_lock("room").await);
 
+    leader.cli(&["SENTINEL", "SET", "main", "failover-timeout", "1"]);
+    eventually("the pause ends", || log.count(leader.port(), "was aborted") == 1).await;
     assert_not_paused(&locks).await;
-    assert!(redis.sentinels()[0].cli(&["CLIENT", "LIST"]).contains(" sub=1 "));
+    assert!(leader.cli(&["CLIENT", "LIST"]).contains(" sub=1 "));
+}
+
+/// Lists two sentinels, so that the majority for which `connect` waits includes the leader.
+async fn connect_during_failover(redis: &ReplicatedRedis) -> LockManager {
+    begin_stuck_failover(redis, "main");
+
+    let url = redis.url();
+    let (url, _) = url.rsplit_once("&node=").expect("it lists three");
+    connect(url).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_manager_is_paused_until_it_is_on_the_new_primary() {
+    let log = Log::record();
+    let redis = ReplicatedRedis::start();
+    let old = redis.primary();
+    let locks = connect_during_failover(&redis).await;
+    assert_paused(locks.try_lock("room").await);
+
+    // The sentinel sends its command only once, so the test repeats it.
+    let leader = &redis.sentinels()[0];
+    let chosen = || {
+        let replicas = leader.cli(&["SENTINEL", "REPLICAS", "main"]);
+        let (before, _) = replicas.split_once("promoted")?;
+        before.rsplit_once("\nport\n")?.1.lines().next()?.parse::<u16>().ok()
+    };
+    eventually("a replica is chosen", || chosen().is_some()).await;
+    let new = redis.servers().iter().find(|server| Some(server.port()) == chosen());
+    let new = new.expect("it is one of ours");
+    new.cli(&["ACL", "SETUSER", "default", "+replicaof"]);
+    new.cli(&["REPLICAOF", "NO", "ONE"]);
+    redis.wait_until_moved(old.port());
+
+    // The leader still reports the failover, because the other replica refuses to follow.
+    let _guard = locks.acquire("hall", &LONG).await.expect("it is free");
+    assert_eq!(new.cli(&["EXISTS", "hall"]), "1");
+    assert!(leader.cli(&["SENTINEL", "MASTER", "main"]).contains("failover_in_progress"));
+    assert_not_paused(&connect(&redis.url()).await).await;
+    assert_eq!(log.count(leader.port(), "was aborted"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stuck_sentinel_pauses_a_new_manager_once() {
+    let log = Log::record();
+    let redis = ReplicatedRedis::start();
+    let locks = connect_during_failover(&redis).await;
+    assert_paused(locks.try_lock("room").await);
+
+    release(locks.acquire("room", &LONG).await.expect("it outwaits the pause")).await;
+
+    // Neither a new connection nor further polls begin it again.
+    let leader = &redis.sentinels()[0];
+    leader.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+    wait_until_subscribed(&redis).await;
+    for _ in 0..5 {
+        assert_not_paused(&locks).await;
+    }
+    assert!(leader.cli(&["SENTINEL", "MASTER", "main"]).contains("failover_in_progress"));
+    assert_eq!(log.count(leader.port(), "a failover has begun"), 1);
 }

@@ -288,26 +288,48 @@ impl Sentinels {
     fn on_push(&self, number: usize, data: Vec<Value>) {
         match Event::read(data, &self.service) {
             Some(Event::Begun { host, port }) => {
-                let primary = self.template.announced(&host, port);
-                // A sentinel that has missed a failover tries to replace the old primary again.
-                if names_another(&self.reports.borrow(), &primary) {
-                    return;
-                }
-
-                let is_new = self.pause.lock().begin(number, primary);
-                if is_new {
-                    let server = &*self.name();
-                    log::warn!(server, "a failover has begun; acquisitions are paused");
-                }
+                self.on_begun(number, self.template.announced(&host, port));
             }
-            Some(Event::Aborted) => {
-                let has_ended = self.pause.lock().abort(number);
-                if has_ended {
-                    let server = &*self.name();
-                    log::warn!(server, "the failover was aborted; acquisitions continue");
-                }
-            }
+            Some(Event::Aborted) => self.on_aborted(number),
             None => {}
+        }
+    }
+
+    /// Makes up for a missed event with the fields of `SENTINEL MASTER`. Their address remains the
+    /// old primary's until the failover has succeeded.
+    fn on_fields(&self, number: usize, fields: &HashMap<String, String>) {
+        let port = fields.get("port").and_then(|port| port.parse().ok());
+        let (Some(host), Some(port), Some(flags)) = (fields.get("ip"), port, fields.get("flags"))
+        else {
+            return;
+        };
+        let primary = self.template.announced(host, port);
+
+        let is_trying = flags.split(',').any(|flag| flag == "failover_in_progress");
+        let was_trying = self.pause.lock().is_trying(number, &primary);
+        match (was_trying, is_trying) {
+            (false, true) => self.on_begun(number, primary),
+            (true, false) => self.on_aborted(number),
+            _ => {}
+        }
+    }
+
+    fn on_begun(&self, number: usize, primary: Address) {
+        // A sentinel that has missed a failover tries to replace the old primary again.
+        if names_another(&self.reports.borrow(), &primary) {
+            return;
+        }
+
+        let is_new = self.pause.lock().begin(number, primary);
+        if is_new {
+            log::warn!(server = &*self.name(), "a failover has begun; acquisitions are paused");
+        }
+    }
+
+    fn on_aborted(&self, number: usize) {
+        let has_ended = self.pause.lock().abort(number);
+        if has_ended {
+            log::warn!(server = &*self.name(), "the failover was aborted; acquisitions continue");
         }
     }
 
@@ -349,12 +371,15 @@ impl Sentinels {
         connection.send(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&self.service));
 
         let fields = self.reply(listener).await.map_err(failed("master"))?;
-        let fields = HashMap::<String, String>::from_redis_value(fields);
+        let fields = HashMap::<String, String>::from_redis_value(fields).unwrap_or_default();
+        // An event that arrives before the next reply is newer than these fields.
+        self.on_fields(listener.number, &fields);
+
         let address = self.reply(listener).await.map_err(failed("get-master-addr-by-name"))?;
         let address = <(String, u16)>::from_redis_value(address);
 
         let (host, port) = address.map_err(|_| unreadable_reply())?;
-        let epoch = fields.ok().and_then(|fields| fields.get("config-epoch")?.parse().ok());
+        let epoch = fields.get("config-epoch").and_then(|epoch| epoch.parse().ok());
         Ok(NamedPrimary {
             epoch: epoch.unwrap_or(0),
             address: self.template.announced(&host, port),

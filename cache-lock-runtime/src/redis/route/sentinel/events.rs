@@ -47,8 +47,7 @@ impl Event {
 
 /// Subscribes as far as the user's rights allow.
 pub(super) async fn subscribe(connection: &mut Connection) -> Result<(), RedisError> {
-    // One forbidden channel fails a whole command, and a user may have only the first right. The
-    // others share a command, so that no pause begins whose abort the manager would miss.
+    // One forbidden channel fails a whole command, and a user may have only the first right.
     subscribe_to(connection, &[], SWITCHED).await?;
     subscribe_to(connection, &ABORTED, BEGUN).await
 }

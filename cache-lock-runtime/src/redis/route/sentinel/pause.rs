@@ -29,6 +29,14 @@ impl Pause {
         self.0.as_ref().is_some_and(|attempts| Instant::now() < attempts.until)
     }
 
+    /// Whether the sentinel is known to try to replace this primary. That outlasts the pause, so
+    /// that a sentinel that is stuck does not begin another one with each poll.
+    pub(super) fn is_trying(&self, sentinel: usize, primary: &Address) -> bool {
+        self.0.as_ref().is_some_and(|attempts| {
+            attempts.primary.is_same(primary) && attempts.sentinels.contains(&sentinel)
+        })
+    }
+
     /// Returns true if this begins a pause. A further sentinel does not lengthen one.
     pub(super) fn begin(&mut self, sentinel: usize, primary: Address) -> bool {
         if self.is_active()
