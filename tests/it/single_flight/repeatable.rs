@@ -37,7 +37,8 @@ simulated! {
 
 /// Both have the default `timeout` of 2 s.
 const IN_TURN: SingleFlight = SingleFlight::new().repeatable();
-const CACHE: SingleFlight<Recorded> = IN_TURN.record(HOUR);
+/// The options from docs/single-flight.md.
+const CACHE: SingleFlight<Recorded> = SingleFlight::new().record(HOUR).repeatable();
 
 /// How long a flight may take to notice that its request for the lock has failed.
 const NOTICE: Duration = ms(110);

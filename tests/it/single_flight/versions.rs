@@ -118,7 +118,7 @@ async fn record_of_another_type_that_appears_during_the_wait_is_an_error(store: 
 
     assert_is_unreadable(outcome);
     assert_eq!(work.begun(), 0);
-    old.acquire("room", &PATIENT.timeout(ms(100))).await.expect("the lock was released");
+    drop(old.acquire("room", &PATIENT.timeout(ms(100))).await.expect("the lock was released"));
 }
 
 async fn log_does_not_quote_record_of_another_type(store: TestStore) {
