@@ -11,6 +11,7 @@ pub mod command;
 mod error;
 mod faults;
 pub mod latency;
+pub mod log;
 pub mod plot;
 pub mod processes;
 mod reasons;

@@ -7,16 +7,19 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use example_support::{end, print};
+use tracing_subscriber::util::SubscriberInitExt;
 
 use super::cli::Options;
 use super::plot::Strip;
 use super::report::{Report, wrapped};
 use super::run::Run;
-use super::{Error, plot, worker};
+use super::{Error, log, plot, worker};
 
 /// Runs the command `seckill` with the arguments of this process.
 pub async fn run_command() -> ExitCode {
     let options = Options::parse();
+    log::of_groups(io::stderr).init();
+
     let outcome =
         if options.worker { worker::work().await.map(|()| true) } else { run(options).await };
     end("seckill", outcome)

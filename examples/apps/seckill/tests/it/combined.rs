@@ -1,17 +1,21 @@
 //! The combined mode on both inventories, with groups of known buyers.
 
+use std::fs;
 use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions};
 use futures_util::future::{join, join_all};
 use seckill::harness::cli::Mode;
+use seckill::harness::log;
 use seckill::harness::shop::{Pause, Shop};
 use seckill::sale::Purchase::{Bought, SoldOut};
-use seckill::sale::inventory::{Inventory, LocalInventory};
+use seckill::sale::inventory::{Inventory, InventoryError, LocalInventory};
 use seckill::sale::model::{Item, Order};
 use seckill::sale::{Purchase, PurchaseError};
+use tempfile::NamedTempFile;
 use test_support::LONG_LEASE;
 use tokio::sync::watch;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::inventory::{holder, is_refused};
 
@@ -131,3 +135,19 @@ on_both_inventories!(
     stale_group_sells_nothing,
     stale_holder_leaves_a_newer_pending_group_alone
 );
+
+#[tokio::test]
+async fn the_log_has_the_cause_of_a_failed_group() {
+    let file = NamedTempFile::new().expect("the directory is writable");
+    let _log = log::of_groups(file.reopen().expect("it exists")).set_default();
+
+    let inventory = LocalInventory::default();
+    let shop = Shop { inventory, think: Duration::ZERO, crash_after: None };
+    let without_item = Sale { shop, locks: LockManager::in_memory() };
+    let error = without_item.buy(&[1, 2]).await.expect_err("the item is missing");
+
+    let log = fs::read_to_string(&file).expect("it is readable");
+    let cause = InventoryError::UnknownItem(ITEM.to_owned()).to_string();
+    assert_eq!(error.reason(), "the buyer's group failed");
+    assert_eq!(log.matches(&cause).count(), 1, "{log}");
+}
