@@ -2,6 +2,7 @@
 
 mod availability;
 mod coverage;
+mod delay;
 mod fleet;
 mod hand_offs;
 mod liveness;
@@ -11,6 +12,7 @@ mod topology;
 
 use self::{
     availability::{check_leases, check_refusals},
+    delay::check_delays,
     fleet::check_fleet_items,
     hand_offs::check_hand_offs,
     liveness::{check_callers, check_slow_runtimes, check_waits},
@@ -37,6 +39,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_sections(history, &sections, &mut found);
     check_updates(history, &mut found);
     check_escapes(history, &mut found);
+    check_delays(history, &mut found);
 
     check_callers(history, &mut found);
     check_waits(history, &mut found);

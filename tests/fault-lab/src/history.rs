@@ -16,6 +16,8 @@ use crate::{
 
 /// The effects of a fault, such as the lease of a killed process, end within this time.
 pub(crate) const AFTERMATH: u64 = millis(2_000);
+/// How long a lock stays held after its body was cut off.
+pub(crate) const LOCK_DELAY: u64 = millis(1_000);
 
 /// Times are nanoseconds of CLOCK_MONOTONIC.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -87,6 +89,8 @@ pub(crate) struct Section {
     pub(crate) begun: Begun,
     pub(crate) end: Option<u64>,
     pub(crate) lost: bool,
+    /// Its body was cut off, so its lock has to stay held for the lock delay.
+    pub(crate) is_delayed: bool,
     /// No more reports about this section will arrive.
     pub(crate) closed: bool,
 }
@@ -113,7 +117,13 @@ impl Section {
 
     /// When the lock is free for others, not counting the latency of a request.
     pub(crate) fn gone_by(&self) -> u64 {
-        self.end.filter(|_| !self.lost).unwrap_or(self.valid_until)
+        self.released().unwrap_or(self.valid_until)
+    }
+
+    /// When its process has released the lock at the latest, unless it has lost the lock or died.
+    pub(crate) fn released(&self) -> Option<u64> {
+        let delay = if self.is_delayed { LOCK_DELAY } else { 0 };
+        self.end.filter(|_| !self.lost).map(|end| end + delay)
     }
 }
 

@@ -245,6 +245,7 @@ impl Reader {
             begun,
             end: None,
             lost: false,
+            is_delayed: false,
             closed: false,
         });
     }
@@ -280,13 +281,14 @@ impl Reader {
                 history.lost_updates.extend(lost);
                 Some(Order::Written { section })
             }
-            Report::End { section, at, valid_until, lost } => {
+            Report::End { section, at, valid_until, lost, is_delayed } => {
                 let index = self.open.remove(&section)?;
                 let open = &mut history.sections[index];
 
                 open.claim(valid_until);
                 open.end = Some(at);
                 open.lost = lost;
+                open.is_delayed = is_delayed;
                 open.closed = true;
                 None
             }

@@ -59,8 +59,8 @@ impl Group {
         if matches!(self, Self::Wide) { 1000 } else { 2 }
     }
 
-    /// Whether its callers run at a steady pace, are never cancelled, and report each lock that
-    /// they get.
+    /// Whether its callers run at a steady pace, are never cancelled while they wait, and report
+    /// each lock that they get.
     pub(crate) const fn is_steady(self) -> bool {
         matches!(self, Self::Relay | Self::Wide | Self::Parked)
     }

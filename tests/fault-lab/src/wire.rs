@@ -132,6 +132,9 @@ pub(crate) enum Report {
         at: u64,
         valid_until: u64,
         lost: bool,
+        /// The section was cut off, and has a lock delay. Workers of 683f2dc8 have none.
+        #[serde(default)]
+        is_delayed: bool,
     },
     /// A call that did not acquire the lock.
     Refused {

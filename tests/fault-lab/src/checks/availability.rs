@@ -55,14 +55,19 @@ pub(super) fn check_refusals(history: &History, found: &mut Vec<Violation>) {
 /// The sections whose renewals nothing has hindered.
 pub(super) fn calm_sections(history: &History) -> impl Iterator<Item = &Section> {
     history.sections.iter().filter(|section| {
-        let Some(end) = section.end.filter(|_| section.is_renewed) else { return false };
+        let Some(end) = section.end else { return false };
 
-        // The delays of any process stand for those of the server and the proxies, which report
-        // none.
-        let lag = || lag(history.lags.values().flatten(), end.saturating_sub(section.expire), end);
         let needs_renewal = section.lost || end - section.begin > section.expire / 3;
-        needs_renewal && history.is_quiet(section.called, end) && lag() < section.expire / 4
+        needs_renewal && must_be_renewed(history, section, end.saturating_sub(section.expire), end)
     })
+}
+
+/// Whether nothing has hindered the renewals of a section's lease between `from` and `until`.
+pub(super) fn must_be_renewed(history: &History, section: &Section, from: u64, until: u64) -> bool {
+    // The delays of any process stand for those of the server and the proxies, which report none.
+    let lag = || lag(history.lags.values().flatten(), from, until);
+
+    section.is_renewed && history.is_quiet(section.called, until) && lag() < section.expire / 4
 }
 
 pub(super) fn check_leases(history: &History, found: &mut Vec<Violation>) {

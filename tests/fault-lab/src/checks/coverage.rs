@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{
     availability::{calm_refusals, calm_sections},
+    delay::delayed_until,
     fleet::{remote_results, spanning_groups},
     hand_offs::{HAND_OFFS, judged_hand_offs},
     liveness::{LATENESS, shares, undisturbed_slow_runtimes},
@@ -113,6 +114,9 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
             let ends_early = earlier.end.is_some_and(|end| end < earlier.kept_until);
             let is_wanted = next.called < earlier.kept_until;
             ends_early && is_wanted && !earlier.lost && history.is_quiet(earlier.called, next.begin)
+        }),
+        Rule::DelayedLockTaken => pairs(&|earlier, next| {
+            delayed_until(history, earlier).is_some_and(|until| next.called < until) && counts(next)
         }),
         Rule::TokenTwice | Rule::FencedUpdateLost => pairs(&have_tokens),
         Rule::TokenFell => pairs(&|earlier, next| have_tokens(earlier, next) && counts(next)),

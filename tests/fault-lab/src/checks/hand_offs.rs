@@ -90,8 +90,8 @@ pub(crate) fn hand_offs(history: &History) -> [HandOffs; 2] {
 
 /// The time between two sections, if the first one freed the lock for a waiter in another process.
 fn hand_off(history: &History, earlier: &Section, next: &Section) -> Option<u64> {
-    let frees = !earlier.lost && !earlier.kind.is_shared() && earlier.kept_until == 0;
-    let end = earlier.end.filter(|_| frees && earlier.process != next.process)?;
+    let frees = !earlier.kind.is_shared() && earlier.kept_until == 0;
+    let end = earlier.released().filter(|_| frees && earlier.process != next.process)?;
     let waited = next.called < end && end <= next.begin;
 
     (waited && history.is_quiet(end, next.begin)).then(|| next.begin - end)

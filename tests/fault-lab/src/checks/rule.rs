@@ -20,6 +20,7 @@ pub(crate) enum Rule {
     Overlap,
     EscapedBodyRan,
     KeptLockTaken,
+    DelayedLockTaken,
     TokenTwice,
     TokenFell,
     FencedUpdateLost,
@@ -45,10 +46,11 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 25] = [
+    pub(crate) const ALL: [Self; 26] = [
         Self::Overlap,
         Self::EscapedBodyRan,
         Self::KeptLockTaken,
+        Self::DelayedLockTaken,
         Self::TokenTwice,
         Self::TokenFell,
         Self::FencedUpdateLost,
@@ -78,6 +80,7 @@ impl Rule {
             Self::Overlap => "no overlap inside validity",
             Self::EscapedBodyRan => "no inner body runs after the release",
             Self::KeptLockTaken => "kept locks stay taken",
+            Self::DelayedLockTaken => "dropped bodies keep their locks",
             Self::TokenTwice => "tokens are unique",
             Self::TokenFell => "tokens rise",
             Self::FencedUpdateLost => "no fenced update is lost",

@@ -89,7 +89,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
 
 /// The first instant from `from` to `until` that no data loss excuses. Leases granted before a loss
 /// have expired one lease length after it.
-fn not_excused(losses: &[Loss], from: u64, until: u64, expire: u64) -> Option<u64> {
+pub(super) fn not_excused(losses: &[Loss], from: u64, until: u64, expire: u64) -> Option<u64> {
     let mut at = from;
     while let Some(loss) = losses.iter().find(|loss| is_excused(loss, at, expire)) {
         at = loss.until + expire + 1;

@@ -1,3 +1,4 @@
+mod delay;
 mod fleet;
 mod topology;
 
@@ -32,6 +33,7 @@ fn section(process: u16, token: i64, begin: u64, end: u64) -> Section {
         },
         end: Some(millis(end)),
         lost: false,
+        is_delayed: false,
         closed: true,
     }
 }

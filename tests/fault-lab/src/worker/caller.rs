@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::{
     runtime::Handle,
-    sync::watch,
+    sync::{Notify, watch},
     time::{sleep, timeout},
 };
 
@@ -131,6 +131,7 @@ impl Caller {
             .renew(plan.renew)
             .retain(plan.retain)
             .hold_at_least(plan.hold_at_least)
+            .on_drop(plan.on_drop)
             .fair(is_fair);
 
         let _parked =
@@ -183,11 +184,17 @@ impl Caller {
         let fenced: bool = random.random();
         let reckless = random.random_bool(0.2);
 
+        let started = Notify::new();
         let body = async |guard: &LockGuard| {
+            started.notify_one();
             let token = fenced.then(|| guard.token().as_i64());
             self.section(guard, token, plan, called, reckless).await;
         };
-        self.locks.run(key, options, body).await
+
+        tokio::select! {
+            result = self.locks.run(key, options, body) => result,
+            () = started.notified(), if plan.drops_body => Ok(()),
+        }
     }
 
     async fn hold_unfenced(

@@ -117,18 +117,18 @@ impl Caller {
         let is_late = AtomicBool::new(false);
         let called = clock::now();
 
-        // Returns whether it has run too late.
+        // This is not the body's value, which `Lost` could replace.
+        let ran_late = AtomicBool::new(false);
         let body = async |guard: &LockGuard| {
             if on_lost == OnLost::Finish {
-                let starts_late = is_late.load(SeqCst);
-                self.section(guard, None, plan, called, false).await;
-                return starts_late;
+                ran_late.store(is_late.load(SeqCst), SeqCst);
+                return self.section(guard, None, plan, called, false).await;
             }
 
             loop {
                 self.step(guard, plan);
                 if is_late.load(SeqCst) || clock::now() >= called + nanos(plan.hold) {
-                    return is_late.load(SeqCst);
+                    return ran_late.store(is_late.load(SeqCst), SeqCst);
                 }
                 sleep(STEP).await;
             }
@@ -139,14 +139,13 @@ impl Caller {
             is_late.store(outer.call_has_ended.load(SeqCst), SeqCst);
             call.as_mut().poll(context)
         });
-        let ran_late = match outcome.await {
-            Ok(ran_late) => ran_late,
-            Err(error) if error.is_lost() => false,
-            Err(_) => return,
-        };
+        if outcome.await.is_err_and(|error| !error.is_lost()) {
+            return;
+        }
 
         if outer.body_has_ended.load(SeqCst) {
             let finishes = on_lost == OnLost::Finish;
+            let ran_late = ran_late.load(SeqCst);
             let escape = Escape { key: plan.key, at: clock::now(), finishes, ran_late };
             self.link.send(&Report::Escaped(escape));
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cache_lock::OnDrop;
 use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -34,6 +35,9 @@ pub(super) struct Plan {
     pub(super) hold: Duration,
     /// When the wait or the section is cancelled.
     pub(super) cancel: Option<Duration>,
+    /// A call of [`Kind::Body`] is dropped as soon as its body has started.
+    pub(super) drops_body: bool,
+    pub(super) on_drop: OnDrop,
 }
 
 impl Plan {
@@ -55,7 +59,16 @@ impl Plan {
             hold_at_least: if is_kept { time } else { Duration::ZERO },
             hold: if is_kept { Duration::ZERO } else { time },
             cancel: None,
+            // Few of the other cancellations hit a body for whose lock another caller waits.
+            drops_body: random.random_bool(0.25),
+            on_drop: OnDrop::Delay,
         }
+    }
+
+    /// Whether the lock has to stay held if the section is cut off.
+    pub(super) fn has_lock_delay(&self) -> bool {
+        let is_body = matches!(self.kind, Kind::Body | Kind::Reentrant | Kind::Combined);
+        is_body && self.on_drop == OnDrop::Delay
     }
 
     /// A section on the key of [`Group::Wide`].
@@ -138,7 +151,20 @@ impl Plan {
         // A group has the lease of one of its calls, and reports that of another.
         let expire = if kind.is_group() && !slow { ms(1_000) } else { expire };
         let retain = if kind.is_shared() { Duration::ZERO } else { retain };
-        Self { kind, key, expire, timeout, renew, retain, hold_at_least, hold, cancel }
+        let on_drop = draw_on_drop(kind, group, random);
+        Self {
+            kind,
+            key,
+            expire,
+            timeout,
+            renew,
+            retain,
+            hold_at_least,
+            hold,
+            cancel,
+            drops_body: false,
+            on_drop,
+        }
     }
 }
 
@@ -170,6 +196,20 @@ fn draw_cancel(random: &mut ChaCha8Rng) -> Option<Duration> {
     }
 
     Some(Duration::from_micros(random.random_range(0..latest)))
+}
+
+fn draw_on_drop(kind: Kind, group: Group, random: &mut ChaCha8Rng) -> OnDrop {
+    let delays = match kind {
+        // The outer body reports no section, so its delay would look like a free lock.
+        Kind::Escaped => false,
+        // A group may have the options of another call, so all calls on a key must agree.
+        Kind::Combined => group != Group::Hot,
+        // With more delays, a hot key would be paused for most of the run.
+        _ if group == Group::Hot => random.random_bool(0.2),
+        _ => random.random_bool(0.7),
+    };
+
+    if delays { OnDrop::Delay } else { OnDrop::Cancel }
 }
 
 fn draw_kind(group: Group, hold_at_least: Duration, random: &mut ChaCha8Rng) -> Kind {

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockManager, UnfencedGuard};
-use tokio::time::sleep;
+use tokio::{sync::oneshot, time::sleep};
 
 use super::{plan::Plan, slow::Tasks};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     key::Group,
     link::{Link, Running},
     store::ATTEMPT,
-    wire::{Assignment, Begun, Kind},
+    wire::{Assignment, Begun, Kind, Order},
 };
 
 #[derive(Clone)]
@@ -44,7 +44,7 @@ impl Caller {
         called: u64,
         reckless: bool,
     ) {
-        let (mut running, response) = self.link.begin(Begun {
+        let (running, response) = self.link.begin(Begun {
             kind: plan.kind,
             key: plan.key,
             token,
@@ -63,6 +63,25 @@ impl Caller {
             // caller.
             is_renewed: plan.renew && !plan.kind.is_group() && plan.kind != Kind::Escaped,
         });
+
+        let mut watched =
+            Watched { running, remaining: &remaining, needs_delay: plan.has_lock_delay() };
+        watched.work(response, plan, reckless).await;
+        watched.needs_delay = false;
+    }
+}
+
+/// A section that reports its lock delay if it is dropped before its end.
+struct Watched<F: Fn() -> Duration> {
+    running: Running,
+    remaining: F,
+    needs_delay: bool,
+}
+
+impl<F: Fn() -> Duration> Watched<F> {
+    async fn work(&mut self, response: oneshot::Receiver<Order>, plan: Plan, reckless: bool) {
+        let running = &mut self.running;
+        let remaining = &self.remaining;
         let Some(read) = Running::read(response.await) else { return };
 
         let until = clock::now() + nanos(plan.hold);
@@ -80,11 +99,20 @@ impl Caller {
 
             let left = Duration::from_nanos(until - now);
             sleep(left.min(Duration::from_millis(50))).await;
-            running.claim(valid_until(&remaining));
+            running.claim(valid_until(remaining));
         }
 
         if !plan.kind.is_shared() {
-            let _ = running.write(read, valid_until(&remaining)).await;
+            let _ = running.write(read, valid_until(remaining)).await;
+        }
+    }
+}
+
+impl<F: Fn() -> Duration> Drop for Watched<F> {
+    fn drop(&mut self) {
+        // A body that is cancelled by a loss has no lock to keep.
+        if self.needs_delay && !(self.remaining)().is_zero() {
+            self.running.delayed();
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Runs a critical section, and records how long its lease was valid.
 
-use cache_lock::{FencingToken, LockGuard, SharedGuard, UnfencedGuard};
+use cache_lock::{FencingToken, LockGuard, LostReason, SharedGuard, UnfencedGuard};
+use futures_util::FutureExt as _;
 
 use super::Caller;
 use crate::history::{self, Probe, Section};
@@ -39,6 +40,16 @@ impl Lease<'_> {
             _ => return None,
         };
         Some(remaining.as_millis() as Millis)
+    }
+
+    /// A shutdown reports a loss to the holder, but the manager still has the lock.
+    fn is_shut_down(self) -> bool {
+        let reason = match self {
+            Self::Fenced(guard) => guard.lost().now_or_never(),
+            Self::Unfenced(guard) => guard.lost().now_or_never(),
+            Self::Shared(_) | Self::Hidden(_) => None,
+        };
+        reason == Some(LostReason::ShutDown)
     }
 }
 
@@ -90,6 +101,7 @@ impl<'a> Running<'a> {
             token: lease.token(),
             span: Span::new(now(), FOREVER),
             lost_at: None,
+            valid_until: now(),
             is_complete: false,
         };
         trace::event(format_args!("call {} enters {key:?} in p{}", caller.id, section.process));
@@ -122,14 +134,22 @@ impl<'a> Running<'a> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        if self.lease.remaining().is_none() {
-            self.look();
+        match self.lease.remaining() {
+            Some(lease) => self.valid_until = now() + lease,
+            None => self.look(),
         }
+        let has_lock = self.lost_at.is_none() || self.lease.is_shut_down();
 
         trace::event(format_args!("call {} leaves {:?}", self.caller.id, self.key));
         history::record(|history| {
-            history.sections[self.id].span.to = now();
-            history.sections[self.id].lost_at = self.lost_at;
+            let section = &mut history.sections[self.id];
+            section.span.to = now();
+            section.lost_at = self.lost_at;
+            section.valid_until = self.valid_until;
+
+            if has_lock && !section.is_complete {
+                history.calls[self.caller.id].cut_off = Some(now());
+            }
         });
     }
 }

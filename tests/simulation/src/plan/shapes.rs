@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Fault, FaultKind, Job, Key, Kind, Manner, Plan, Request, pick};
+use super::{Fault, FaultKind, Form, Job, Key, Kind, Manner, Plan, Request, pick};
 use crate::time::Span;
 
 impl Plan {
@@ -79,6 +79,20 @@ impl Plan {
 
         let span = Span::at(random.u64(200..1000));
         self.faults = vec![Fault::on_first_server(FaultKind::Flush, span, vec![0, 1, 2])];
+    }
+
+    /// The same with bodies that use no fencing token, whose calls have to report the loss.
+    pub(super) fn make_eviction_of_bodies(&mut self, random: &mut Rng) {
+        self.setup.kinds = vec![Kind::Fenced];
+        let first = &mut self.jobs[0].request;
+        *first = Request {
+            kind: Kind::Fenced,
+            keys: vec![Key::lock(0)],
+            form: Form::Body,
+            ..first.clone()
+        };
+
+        self.make_eviction(random);
     }
 
     fn patient_request(&self, process: usize) -> Request {

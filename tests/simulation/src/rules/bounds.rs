@@ -13,6 +13,8 @@ pub(super) const GRANT: Millis = 500;
 pub(super) const BAR: Millis = 1400;
 /// How long an offer reserves the lock, and how long a manager trusts its last reply.
 pub(super) const HEAD_START: Millis = 100;
+/// How long a lock stays held after its body was cut off.
+pub(super) const LOCK_DELAY: Millis = 1000;
 /// The longest pause between two polls.
 pub(super) const POLL: Millis = 64;
 /// How long a quorum's round waits for a server that hangs.

@@ -3,12 +3,16 @@
 use super::bounds::RECOVERY;
 use super::findings::{Findings, Rule};
 use super::{Run, conflict};
-use crate::history::Section;
-use crate::plan::{FaultKind, Kind};
+use crate::history::{Call, Outcome, Section};
+use crate::plan::{Fault, FaultKind, Form, Kind};
 use crate::time::Span;
 
 impl Run<'_> {
     pub(super) fn check_losses(&self, findings: &mut Findings) {
+        for section in &self.history.sections {
+            self.on(section.key).check_reported_loss(section, findings);
+        }
+
         let losses = self.history.losses;
 
         if self.data_losses().next().is_none() {
@@ -18,6 +22,56 @@ impl Run<'_> {
                 format!("no loss was counted for {overlap:?}")
             });
         }
+    }
+
+    /// A body that has completed returns `Lost` if its own release finds the record gone, unless it
+    /// has used its fencing token.
+    fn check_reported_loss(&self, section: &Section, findings: &mut Findings) {
+        let call = &self.history.calls[section.call];
+        if call.request.form == Form::Guard
+            || !section.is_complete
+            || call.outcome == Outcome::Dropped
+        {
+            return;
+        }
+
+        let is_lost = call.outcome == Outcome::Lost;
+        let is_right = if call.request.form == Form::BodyWithToken {
+            !is_lost
+        } else if self.is_flushed(section) && self.awaits_release(call, section) {
+            is_lost
+        } else {
+            return;
+        };
+
+        // Only a section that has lost its record could have returned the wrong outcome.
+        if !is_right || self.is_flushed(section) {
+            findings.check(Rule::ReportedLoss, is_right, || format!("{call:?} ran {section:?}"));
+        }
+    }
+
+    fn is_flushed(&self, section: &Section) -> bool {
+        let node = self.history.nodes.get(&section.key).unwrap_or(&0);
+        let removes_record = |fault: &Fault| {
+            fault.kind == FaultKind::Flush
+                && fault.servers.contains(node)
+                && (section.span.from + 1..section.span.to).contains(&fault.span.from)
+        };
+
+        !self.setup.is_quorum() && self.faults.iter().any(removes_record)
+    }
+
+    /// A call does not wait for a release if its lock may be retained, or goes to a local waiter.
+    fn awaits_release(&self, call: &Call, section: &Section) -> bool {
+        let may_retain =
+            self.setup.default_retain > 0 || self.setup.kinds.contains(&Kind::Retained);
+        let has_local_waiter = self.calls(section.key).any(|other| {
+            other.id != call.id
+                && other.request.process == section.process
+                && other.wait().overlaps(Span::new(section.span.to, call.span.to))
+        });
+
+        !may_retain && !has_local_waiter && self.can_release(section)
     }
 
     /// Sections that held one lock at the same time, and whose releases could all reach the server.
@@ -45,7 +99,8 @@ impl Run<'_> {
 
     /// Hand-overs may put the release off until the next renewal.
     fn can_release(&self, section: &Section) -> bool {
-        let release = Span::at(section.span.to).extended(self.setup.lease / 3 + self.hand_off());
+        let release = Span::new(section.span.to, self.released_at(section))
+            .extended(self.setup.lease / 3 + self.hand_off());
 
         !self.outages().any(|fault| {
             fault.kind != FaultKind::Flush
