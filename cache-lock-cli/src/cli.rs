@@ -1,6 +1,6 @@
 //! The command line.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, parser::ValueSource};
 
 use crate::{
     command::{completions, doctor, exec, ls, man, release, show},
@@ -15,6 +15,17 @@ pub(crate) struct Options {
     pub(crate) server: Server,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Options {
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        let matches = Self::command().try_get_matches()?;
+        let mut options = Self::from_arg_matches(&matches)?;
+
+        let source = matches.value_source("namespace");
+        options.server.names_namespace = source == Some(ValueSource::CommandLine);
+        Ok(options)
+    }
 }
 
 const EXAMPLES: &str = "\

@@ -10,5 +10,6 @@ pub(crate) mod release;
 pub(crate) mod show;
 
 mod client;
+mod mistyped;
 mod records;
 mod text;

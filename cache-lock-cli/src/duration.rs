@@ -39,7 +39,9 @@ mod tests {
         ] {
             assert_eq!(read(text), Ok(milliseconds), "{text}");
         }
-        for wrong in ["", "s", "-1s", "5M", "25h", "99999999999999999h", "9".repeat(30).as_str()] {
+        for wrong in
+            ["", "s", "-1s", "5M", "2 30s", "25h", "99999999999999999h", "9".repeat(30).as_str()]
+        {
             assert!(read(wrong).is_err(), "{wrong:?}");
         }
     }

@@ -36,6 +36,14 @@ pub(crate) enum Error {
     NoSuchCommand(String),
     #[error("{0}")]
     Usage(String),
+    #[error(
+        "this command does not inherit the namespace of the `exec` around it; add `--namespace '{own}'` to keep its present locks. To use the outer namespace, stop the old commands first, and add `--namespace '{outer}'`"
+    )]
+    OuterNamespace { outer: String, own: String },
+    #[error(
+        "with --hold-at-least, a command that waits repeats the job after that time; add -n to skip the job if another machine has run it, or -w with the time to wait"
+    )]
+    UnlimitedWait,
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error("cannot run `{}`: {error}", shown::without_logins(&program.to_string_lossy()))]
@@ -79,6 +87,8 @@ impl Error {
         match self {
             Self::NoServer
             | Self::Usage(_)
+            | Self::OuterNamespace { .. }
+            | Self::UnlimitedWait
             | Self::NoSuchCommand(_)
             | Self::NoForce
             | Self::NoTerminal => USAGE,

@@ -14,7 +14,7 @@ mod stderr;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 
 use crate::{
     cli::{Command, Options},
@@ -41,7 +41,7 @@ fn requests_json() -> bool {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run() -> ExitCode {
-    let options = match Options::try_parse() {
+    let options = match Options::read() {
         Ok(options) => options,
         Err(message) => return print_usage(&message),
     };

@@ -1,6 +1,6 @@
 //! The global options.
 
-use cache_lock::{LockManager, LockManagerBuilder, private::warning};
+use cache_lock::{LockManager, LockManagerBuilder};
 use clap::Args;
 
 use crate::{error::Error, login::WithoutLogin};
@@ -22,6 +22,9 @@ pub(crate) struct Server {
     /// The namespace of the locks, as in the program's `LockManagerBuilder::namespace`
     #[arg(long, global = true, env = "CACHE_LOCK_NAMESPACE", value_name = "NAME", value_parser = WithoutLogin)]
     namespace: Option<String>,
+    /// The namespace is from the command line, and not from the environment.
+    #[arg(skip)]
+    pub(crate) names_namespace: bool,
     /// Prints JSON, including errors
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -38,7 +41,6 @@ impl Server {
     pub(crate) fn builder(&self) -> Result<LockManagerBuilder, Error> {
         let builder = LockManager::builder().client_name("cache-lock").replicas(self.replicas);
         let builder = builder.namespace(self.namespace());
-        self.warn_of_outer_namespace();
 
         #[cfg(feature = "tls")]
         let builder = match self.tls.config(self.url()?)? {
@@ -50,15 +52,12 @@ impl Server {
 
     /// The namespace of an enclosing `exec` is not inherited, because a command would then lock one
     /// key when it runs alone and another when it is nested.
-    fn warn_of_outer_namespace(&self) {
-        if let Ok(outer) = std::env::var(OUTER_NAMESPACE)
-            && self.namespace == std::env::var("CACHE_LOCK_NAMESPACE").ok()
-            && self.namespace.as_ref() != Some(&outer)
-        {
-            tracing::warn!(
-                warning = warning::SUSPICIOUS_INPUT,
-                "this command does not use the namespace of the `exec` around it; add `--namespace {outer}`, or pass another `--namespace` if that is intended"
-            );
+    pub(crate) fn check_outer_namespace(&self) -> Result<(), Error> {
+        match std::env::var(OUTER_NAMESPACE) {
+            Ok(outer) if !self.names_namespace && self.namespace() != outer => {
+                Err(Error::OuterNamespace { outer, own: self.namespace().to_owned() })
+            }
+            _ => Ok(()),
         }
     }
 

@@ -35,7 +35,7 @@ impl Boxed {
     }
 }
 
-/// Takes the statements out of the boxed block, and warns about work that the lock cannot cover.
+/// Takes the statements out of the boxed block, and reports work that the lock cannot cover.
 /// Returns `None` if the function has no such block.
 pub(crate) fn take(function: &mut ItemFn, args: &Args, errors: &mut Errors) -> Option<Boxed> {
     if function.sig.asyncness.is_some() {

@@ -18,6 +18,11 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
     if !matches!(trimmed, "" | "0") && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(without_unit(name, trimmed, &format!("{text:?} has no unit")));
     }
+    if has_split_number(text) {
+        return Err(format!(
+            "{text:?} has a number without a unit; give each number one, as in \"2m 30s\", and put no space inside a number"
+        ));
+    }
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
     }
@@ -38,6 +43,15 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
         Err(humantime::DurationError::NumberOverflow) => Err(too_long(name)),
         Err(_) => Err(unreadable(text)),
     }
+}
+
+/// humantime skips the space in `2 30s`, and reads 230 s.
+fn has_split_number(text: &str) -> bool {
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let words = text.split_whitespace();
+
+    let mut pairs = words.clone().zip(words.skip(1));
+    pairs.any(|(word, next)| word.ends_with(is_numeric) && next.starts_with(is_numeric))
 }
 
 /// Formats milliseconds in the longest unit that leaves no remainder: `10s`, `1500ms`.
@@ -61,6 +75,11 @@ pub(crate) fn bare(name: &str, millis: u64) -> String {
     without_unit(name, &millis.to_string(), &problem)
 }
 
+/// Builds the error for an argument that takes no bare integer. `condition` says when.
+pub(crate) fn needs_unit(name: &str, number: u64, condition: &str) -> String {
+    without_unit(name, &number.to_string(), &format!("`{name}` needs a unit{condition}"))
+}
+
 /// Builds the error for a number without a unit. It suggests only values that the argument accepts.
 fn without_unit(name: &str, number: &str, problem: &str) -> String {
     let seconds = accepted(name, &format!("{number}s"));
@@ -82,7 +101,7 @@ pub(crate) fn accepted(name: &str, text: &str) -> Result<String, String> {
     Ok(format!("`{name} = {text:?}`"))
 }
 
-/// Checks the limits of an argument. Only `expire`, `retain` and `hold_at_least` have any.
+/// Checks the limits of an argument. `timeout` has none.
 pub(crate) fn check(name: &str, millis: u64) -> Result<(), String> {
     let shown = display(millis);
 
@@ -92,6 +111,9 @@ pub(crate) fn check(name: &str, millis: u64) -> Result<(), String> {
         )),
         _ if name == "hold_at_least" && millis > EXPIRE_MAX => Err(format!(
             "`hold_at_least` is {shown}; it must be at most 24h, since only `force_release` frees the lock sooner"
+        )),
+        ..EXPIRE_MIN if name == "max_hold" => Err(format!(
+            "`max_hold` is {shown}; it must be at least 100ms, which is the shortest lease"
         )),
         _ if name != "expire" => Ok(()),
         0 => Err("`expire` must be greater than zero".to_owned()),
@@ -145,15 +167,20 @@ mod tests {
             ("30S", 30_000),
             ("1d", 86_400_000),
             ("1m30s", 90_000),
+            ("2 m 30 s", 150_000),
             ("5 Min", 300_000),
             ("5MS", 5),
             ("0", 0),
         ] {
             assert_eq!(parse("timeout", text), Ok(millis), "{text}");
         }
-        for (text, why) in
-            [("5M", "minutes or months"), ("1h 5M", "minutes or months"), ("2us", "whole number")]
-        {
+        for (text, why) in [
+            ("2 30s", "without a unit"),
+            ("1 .5s", "without a unit"),
+            ("5M", "minutes or months"),
+            ("1h 5M", "minutes or months"),
+            ("2us", "whole number"),
+        ] {
             assert!(parse("timeout", text).expect_err(text).contains(why), "{text}");
         }
     }

@@ -5,11 +5,14 @@ use std::fmt::Display;
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
 
+use crate::guess::Guess;
+
 #[derive(Default)]
 pub(crate) struct Errors {
     errors: Vec<syn::Error>,
-    /// Likely mistakes. A macro sees only the spelling, so such code may still be right.
+    /// Likely mistakes that do not break the lock, and hints for rustc's own errors.
     warnings: Vec<(Span, String)>,
+    allowed: Vec<Guess>,
 }
 
 impl Errors {
@@ -24,6 +27,17 @@ impl Errors {
     /// Underlines all of `tokens`, not only the first token.
     pub(crate) fn on(&mut self, tokens: impl ToTokens, message: impl Display) {
         self.push(syn::Error::new_spanned(tokens, message));
+    }
+
+    pub(crate) fn allow(&mut self, guesses: &[Guess]) {
+        self.allowed.extend(guesses);
+    }
+
+    /// Reports an error that names its way out, unless the attribute has taken that way.
+    pub(crate) fn guess(&mut self, guess: Guess, span: Span, message: impl Display) {
+        if !self.allowed.contains(&guess) {
+            self.at(span, format!("{message}. {}", guess.way_out()));
+        }
     }
 
     pub(crate) fn warn(&mut self, span: Span, message: impl Display) {

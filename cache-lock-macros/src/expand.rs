@@ -24,7 +24,9 @@ use crate::{
     args::Args,
     crate_path::CratePath,
     function::Function,
+    guess::Guess,
     scope::{self, Part},
+    types,
 };
 
 /// Returns the function with its body under the lock. The warnings go inside the function, so that
@@ -43,7 +45,8 @@ pub(crate) fn expand(
         None => expansion.inline(),
     };
 
-    function.with_body(quote!(#warnings #statements))
+    let check = expansion.check_returned_type();
+    function.with_body(quote!(#warnings #check #statements))
 }
 
 /// Returns a statement that declares the guard's name, for the function that is emitted along with
@@ -86,6 +89,22 @@ struct Expansion<'a> {
 impl Expansion<'_> {
     fn private(&self) -> TokenStream {
         self.crate_path.private(Span::mixed_site())
+    }
+
+    /// Has rustc reject a returned stream or future, also behind a type alias.
+    fn check_returned_type(&self) -> Option<TokenStream> {
+        let returns = &self.function.returns;
+        if self.args.allows(Guess::LazyReturn) || types::has_placeholder(returns) {
+            return None;
+        }
+
+        let private = self.private();
+        Some(quote_spanned! {Span::mixed_site()=>
+            {
+                use #private::RefuseLazy as _;
+                #private::returns::<#returns>().cache_lock_check();
+            }
+        })
     }
 
     /// Calls a function of the runtime that may wait. A plain `fn` calls the blocking function of

@@ -40,6 +40,8 @@ pub(crate) struct Function {
     /// False for a plain `fn`, which blocks its thread.
     pub(crate) is_async: bool,
     /// The return type, or `()` if the signature has none.
+    pub(crate) written_returns: Type,
+    /// The same type with `_` for `impl Trait`, so that the body can name it.
     pub(crate) returns: Type,
     /// The parameters with `#[lock_key]`, in order.
     pub(crate) lock_keys: Vec<LockKeyParam>,
@@ -52,7 +54,7 @@ impl Function {
     /// the work, as in a plain `fn` that returns a future.
     pub(crate) fn new(mut item: ItemFn, args: &Args, errors: &mut Errors) -> Option<Self> {
         let boxed = boxed::take(&mut item, args, errors);
-        let returns = signature::check(&item, boxed.as_ref(), args, errors)?;
+        let written_returns = signature::check(&item, boxed.as_ref(), args, errors)?;
 
         let marked = marks::strip_lock_keys(&mut item);
         let lock_keys = lock_keys(&marked, boxed.as_ref(), args, errors);
@@ -67,7 +69,8 @@ impl Function {
             owned_receiver: None,
             body: Vec::new(),
             is_async: boxed.is_some() || item.sig.asyncness.is_some(),
-            returns,
+            returns: signature::without_impl_trait(written_returns.clone()),
+            written_returns,
             lock_keys,
             inputs,
             item,

@@ -13,6 +13,8 @@ mod duration;
 mod errors;
 mod expand;
 mod function;
+mod grouping;
+mod guess;
 mod key;
 mod marks;
 mod mistakes;
@@ -78,7 +80,9 @@ pub fn cache_lock_facade(
 /// `default_path` if there is none.
 fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
-    let args = Args::parse(args, &mut errors);
+    let args = Args::parse(grouping::keep_in_arguments(args), &mut errors);
+    let item = grouping::keep(item);
+    errors.allow(&args.allowed);
     let crate_path = CratePath::new(&args, default_path);
 
     let Some(written) = errors.ok(signature::parse(item.clone())) else {

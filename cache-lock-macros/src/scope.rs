@@ -34,9 +34,10 @@ impl Value {
     fn new(name: String, root: &Ident, fields: &[Field], span_of_fields: Span) -> Self {
         let span = root.span();
 
-        // Through a shared reference, a method can neither change nor consume its parameter.
+        // Behind a shared reference, a method can neither change nor consume its parameter. The `*`
+        // makes the search for the method begin at the same type as in the body.
         let start = if fields.iter().any(Field::is_call) {
-            quote_spanned!(span.resolved_at(Span::mixed_site())=> (&#root))
+            quote_spanned!(span.resolved_at(Span::mixed_site())=> (*&#root))
         } else {
             root.to_token_stream()
         };

@@ -15,6 +15,7 @@ use crate::{
     args::{Args, OnLostArg},
     boxed::Boxed,
     errors::Errors,
+    guess::Guess,
     marks::{has_lock_key, is_named},
 };
 
@@ -65,8 +66,7 @@ fn item_span(item: &Item) -> Span {
     }
 }
 
-/// Checks the function except for its parameters. Returns its return type, with `_` for
-/// `impl Trait`.
+/// Checks the function except for its parameters. Returns its return type.
 pub(crate) fn check(
     item: &ItemFn,
     boxed: Option<&Boxed>,
@@ -92,7 +92,7 @@ pub(crate) fn check(
     }
 
     check_return_type(&written, args, errors);
-    Some(without_impl_trait(written))
+    Some(written)
 }
 
 /// Checks a plain `fn`. Returns false if locking its body would not protect the work.
@@ -106,8 +106,9 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
         return false;
     }
 
-    if returns_future(item) {
-        errors.at(
+    if returns_future(item) && !args.allows(Guess::LazyReturn) {
+        errors.guess(
+            Guess::LazyReturn,
             item.sig.fn_token.span,
             "this function returns a future, which would run after the lock is released; make it an `async fn`",
         );
@@ -303,7 +304,7 @@ fn written_return_type(item: &ItemFn) -> Type {
 
 /// Replaces `impl Trait` with `_`, since the expansion repeats the return type inside the body,
 /// where `impl Trait` is not allowed.
-fn without_impl_trait(mut ty: Type) -> Type {
+pub(crate) fn without_impl_trait(mut ty: Type) -> Type {
     struct Infer;
 
     impl VisitMut for Infer {

@@ -47,8 +47,8 @@ fn guard_keeps_its_type_when_the_attribute_has_an_error() {
 }
 
 #[test]
-fn main_gets_a_warning_only_for_the_install_of_a_manager() {
-    let warns = |body: &str| {
+fn main_is_refused_only_for_the_install_of_a_manager() {
+    let is_refused = |body: &str| {
         let item = format!("async fn main() -> Done {{ {body} Ok(()) }}").parse().expect("tokens");
         let expanded = cache_lock_at(quote!(prefix = "job"), item, quote!(::cache_lock));
         expanded.to_string().contains("can install a manager")
@@ -61,7 +61,7 @@ fn main_gets_a_warning_only_for_the_install_of_a_manager() {
         "let builder = LockManager::builder(); let locks: _ = builder.connect(url).await?; locks.install()?;",
         "LockManager::install(&locks)?;",
     ] {
-        assert!(warns(body), "{body}");
+        assert!(is_refused(body), "{body}");
     }
 
     for body in [
@@ -73,6 +73,6 @@ fn main_gets_a_warning_only_for_the_install_of_a_manager() {
         "let next = LockManager::in_memory(); let next = Package::new(); next.install()?;",
         r#"let install = true; println!("run `npm install`");"#,
     ] {
-        assert!(!warns(body), "{body}");
+        assert!(!is_refused(body), "{body}");
     }
 }

@@ -63,6 +63,9 @@ pub(crate) trait Deployment: Send + Sync {
     /// Connects, and checks that the servers can hold locks.
     fn check(&self, give_up: Instant) -> Response<'_, ()>;
 
+    /// Fails if a server is known to evict held locks. It follows `check`.
+    fn check_eviction(&self, give_up: Instant) -> Response<'_, ()>;
+
     /// Each server. If some are not known, also returns why.
     fn handles(&self, give_up: Instant)
     -> BoxFuture<'_, (Vec<ServerHandle>, Option<BackendError>)>;
@@ -162,6 +165,10 @@ impl Deployment for RedisStore {
 
     fn check(&self, give_up: Instant) -> Response<'_, ()> {
         Box::pin(self.nodes.check(give_up))
+    }
+
+    fn check_eviction(&self, give_up: Instant) -> Response<'_, ()> {
+        Box::pin(self.nodes.check_eviction(give_up))
     }
 
     fn handles(

@@ -9,6 +9,7 @@ mod cluster_slots;
 mod credentials;
 mod deployed;
 mod dns;
+mod eviction;
 mod foreign_records;
 mod imitated;
 mod interop;

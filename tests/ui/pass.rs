@@ -13,9 +13,11 @@ macro_rules! cases {
 }
 
 cases! {
+    allow: "pass/arguments/allow.rs",
     combine: "pass/arguments/combine.rs",
     crate_path: "pass/arguments/crate_path.rs",
     every_argument: "pass/arguments/every_argument.rs",
+    look_alikes: "pass/arguments/look_alikes.rs",
     managers: "pass/arguments/managers.rs",
     on_drop: "pass/arguments/on_drop.rs",
     options: "pass/arguments/options.rs",

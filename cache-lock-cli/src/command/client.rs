@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockManager, private::records::ServerHandle};
+use cache_lock::{
+    LockManager,
+    private::{records::ServerHandle, warning},
+};
 use redis::{Cmd, FromRedisValue, Value};
 
 use crate::{error::Error, server::Server};
@@ -12,7 +15,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the store given on the command line. A quorum need not have a majority now.
 pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
-    let builder = server.builder()?.attempt_timeout(RESPONSE_TIMEOUT);
+    if let Err(error) = server.check_outer_namespace() {
+        tracing::warn!(warning = warning::SUSPICIOUS_INPUT, "{error}");
+    }
+
+    // An operator needs these commands most on a server that is set up wrongly.
+    let builder = server.builder()?.attempt_timeout(RESPONSE_TIMEOUT).allow_eviction(true);
     let url = server.url()?;
 
     let error = match builder.clone().connect(url).await {

@@ -31,6 +31,9 @@ pub(crate) mod watchdog;
 mod watchdog_handle;
 
 pub(crate) async fn run(server: &Server, options: &Options) -> Result<ExitCode, Error> {
+    options.check()?;
+    server.check_outer_namespace()?;
+
     match connect_and_hold(server, options).await {
         Ok(ended) => Ok(ended.exit_code()),
         Err(error) if error.exit_code() == CONTENDED => {
@@ -82,6 +85,7 @@ async fn connect(
     started: Instant,
 ) -> Result<LockManager, Error> {
     let builder = server.builder()?.label(options.label.as_deref().unwrap_or_default());
+    let builder = builder.allow_eviction(options.allow_eviction);
     let url = server.url()?;
 
     let connected = builder.clone().connect(url).await;

@@ -2,11 +2,12 @@
 
 use std::io::{self, IsTerminal as _};
 
-use cache_lock::{LockKey, LockKind};
+use cache_lock::{LockKey, LockKind, private::records::Namespace};
 use serde::Serialize;
 
 use super::{
     client::connect,
+    mistyped,
     records::{Lease, Process, read},
     text::{Escaped, json},
 };
@@ -67,12 +68,22 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
 
     let locks = connect(server).await?;
     let Some(lease) = read(&locks, &key).await?.lease else {
-        return Ok(unchanged(server, options, &format!("is free{}", server.place())));
+        return Ok(not_held(server, options, locks.namespace()));
     };
 
     if lease.is_too_long() {
         let warning = "the key's value is too long to be a lock; check the key and --namespace";
         Warning::Logged(warning.to_owned()).report(server.json);
+        return Ok(unchanged(server, options, "was not released"));
+    }
+
+    // Unlike a lock, data seldom has an expiry.
+    if lease.holder.is_none() && lease.remaining_ms.is_none() {
+        let warning = format!(
+            "the key holds a value without an expiry that cache-lock has not written, so it is probably data; check the key and --namespace. If it is the leftover lock of another library, delete it with `redis-cli DEL {}`",
+            mistyped::quoted(locks.namespace().qualify(&key).as_str())
+        );
+        Warning::Logged(warning).report(server.json);
         return Ok(unchanged(server, options, "was not released"));
     }
 
@@ -129,6 +140,15 @@ fn confirmed(key: &str, lease: &Lease) -> Result<bool, Error> {
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
+}
+
+fn not_held(server: &Server, options: &Options, namespace: &Namespace) -> Output {
+    let Some(explanation) = mistyped::explanation(&options.key, namespace) else {
+        return unchanged(server, options, &format!("is free{}", server.place()));
+    };
+
+    Warning::Logged(explanation).report(server.json);
+    unchanged(server, options, "was not released")
 }
 
 fn unchanged(server: &Server, options: &Options, why: &str) -> Output {

@@ -6,11 +6,12 @@ use cache_lock::{LockKey, LockKind};
 
 use super::{
     client::connect,
+    mistyped,
     records::{Lease, LockRecords, read},
     text::{Escaped, aligned, json},
 };
 use crate::{
-    error::Error,
+    error::{Error, Warning},
     login::WithoutLogin,
     output::{Output, SUCCESS},
     server::Server,
@@ -51,7 +52,21 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
     let locks = connect(server).await?;
     let lock = read(&locks, &LockKey::new(&*options.key)).await?;
 
-    let text = if server.json { json(&lock) } else { described(&lock, server) };
+    let mut is_mistyped = false;
+    if lock.lease.is_none()
+        && let Some(explanation) = mistyped::explanation(&options.key, locks.namespace())
+    {
+        Warning::Logged(explanation).report(server.json);
+        is_mistyped = true;
+    }
+
+    let text = if server.json {
+        json(&lock)
+    } else if is_mistyped {
+        format!("no held lock has exactly the key {}{}\n", Escaped(&lock.key), server.place())
+    } else {
+        described(&lock, server)
+    };
     let exit_code = if lock.lease.is_some() { SUCCESS } else { FREE };
     Ok(Output::new(text, exit_code))
 }

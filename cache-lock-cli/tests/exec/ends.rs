@@ -40,7 +40,7 @@ fn command_that_cannot_run_has_the_exit_code_of_a_shell() {
     let script = executable(&dir, "script", "#!/no/such/interpreter\n");
     for (program, code) in [("no-such-program", 127), (&file, 126), (&binary, 126), (&script, 127)]
     {
-        let exec = ["exec", "--redis", &redis.url(), "job", "--hold-at-least", "1h"];
+        let exec = ["exec", "--redis", &redis.url(), "job", "-n", "--hold-at-least", "1h"];
         let arguments = [&exec[..], &[program, "-n", "--help"]].concat();
         let output = Running::start(PROGRAM, &arguments).finish();
         assert_eq!(output.code, Some(code));

@@ -77,7 +77,7 @@ fn lock_is_free_after_the_command() {
 #[test]
 fn lock_of_a_short_command_can_stay_taken() {
     let redis = RedisServer::start();
-    let output = exec(&redis.url(), &["job", "--hold-at-least", "1h"], "exit 0").finish();
+    let output = exec(&redis.url(), &["job", "-n", "--hold-at-least", "1h"], "exit 0").finish();
     assert_eq!((output.code, output.stderr.as_str()), (Some(0), ""));
     assert_eq!(try_lock(&redis.url()), Some(75));
 }

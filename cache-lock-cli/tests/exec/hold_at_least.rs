@@ -4,14 +4,29 @@ use test_support::RedisServer;
 
 use crate::common::{exec, hold, only_child, try_lock, wait_until_ended};
 
-const OPTIONS: [&str; 2] = ["job", "--hold-at-least=1h"];
+const OPTIONS: [&str; 3] = ["job", "-n", "--hold-at-least=1h"];
+
+#[test]
+fn job_must_say_how_long_it_waits() {
+    let redis = RedisServer::start();
+    let run = |more: &[&str]| {
+        exec(&redis.url(), &[&["job", "--hold-at-least=1h"], more].concat(), "echo ran").finish()
+    };
+
+    let refused = run(&[]);
+    assert_eq!((refused.code, &*refused.stdout), (Some(64), ""));
+    assert!(refused.stderr.contains("add -n"), "{refused:?}");
+
+    assert_eq!(run(&["-w", "1m"]).stdout, "ran\n");
+    assert_eq!(run(&["-n"]).code, Some(75));
+}
 
 #[test]
 fn cancelled_job_is_freed() {
     let redis = RedisServer::start();
 
     for (signal, code) in [("TERM", 143), ("INT", 130), ("HUP", 129)] {
-        let command = hold(&redis.url(), &["--hold-at-least=1h"]);
+        let command = hold(&redis.url(), &OPTIONS[1..]);
         command.process.signal(signal);
 
         let output = command.finish();
@@ -56,7 +71,7 @@ fn job_that_dies_before_exec_handles_its_own_signal_is_freed() {
 #[test]
 fn job_whose_watchdog_is_killed_is_freed() {
     let redis = RedisServer::start();
-    let command = hold(&redis.url(), &["--hold-at-least=1h"]);
+    let command = hold(&redis.url(), &OPTIONS[1..]);
     test_support::signal(only_child(command.process.id()), "KILL");
 
     assert_eq!(command.finish().code, Some(137));

@@ -143,7 +143,7 @@ fn loss_before_the_first_renewal_is_one_warning() {
     for option in
         ["--json", "--no-token", "--shared", "--permits=2", "--fair", "--hold-at-least=1h"]
     {
-        let output = exec(&redis.url(), &["job", option], &script).finish();
+        let output = exec(&redis.url(), &["job", "-w1m", option], &script).finish();
 
         assert_eq!(output.code, Some(7));
         assert_eq!(output.stderr.lines().count(), 1, "{option}: {output:?}");
@@ -160,7 +160,7 @@ fn loss_before_the_first_renewal_replaces_a_success() {
     for option in
         ["--json", "--no-token", "--shared", "--permits=2", "--fair", "--hold-at-least=1h"]
     {
-        let output = exec(&redis.url(), &["job", option], &script).finish();
+        let output = exec(&redis.url(), &["job", "-w1m", option], &script).finish();
 
         assert_eq!(output.code, Some(76), "{option}: {output:?}");
         assert_eq!(output.stderr.lines().count(), 1, "{option}: {output:?}");

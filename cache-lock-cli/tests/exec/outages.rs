@@ -44,7 +44,7 @@ fn wait_covers_an_outage_at_the_start() {
     let front = Front::of(&redis);
     front.is_down.store(true, SeqCst);
 
-    let url = redis.url_through(front.proxy.port()) + "?namespace=shop";
+    let url = redis.url_through(front.proxy.port()) + "?pool=8";
     let command = exec(&url, &["job", "-w", "10m"], "exit 7");
     command.wait_for_warning("waiting for the server");
     front.recover_after_retries();
@@ -52,7 +52,7 @@ fn wait_covers_an_outage_at_the_start() {
     let output = command.finish();
     assert_eq!(output.code, Some(7), "{output:?}");
     assert_eq!(output.stderr.matches("waiting for the server").count(), 1, "{output:?}");
-    assert_eq!(output.stderr.matches("`--namespace`").count(), 1, "{output:?}");
+    assert_eq!(output.stderr.matches("unknown URL parameters").count(), 1, "{output:?}");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn wait_ends_at_its_limit_or_at_a_permanent_error() {
 fn minimum_hold_survives_an_outage_at_the_end() {
     let redis = RedisServer::start();
     let front = Front::of(&redis);
-    let options = ["--expire", "10m", "--hold-at-least", "1h"];
+    let options = ["--expire", "10m", "-w", "10m", "--hold-at-least", "1h"];
     let command = hold(&redis.url_through(front.proxy.port()), &options);
 
     front.is_down.store(true, SeqCst);
@@ -87,7 +87,7 @@ fn minimum_hold_survives_an_outage_at_the_end() {
 #[test]
 fn minimum_hold_that_is_not_confirmed_is_reported() {
     let redis = RedisServer::start();
-    let command = hold(&redis.url(), &["--hold-at-least", "1h"]);
+    let command = hold(&redis.url(), &["-n", "--hold-at-least", "1h"]);
 
     redis.cli(&["ACL", "SETUSER", "default", "-eval", "-evalsha"]);
     command.process.signal("USR1");

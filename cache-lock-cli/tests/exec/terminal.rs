@@ -107,7 +107,7 @@ fn ctrl_c_ends_the_command() {
 fn ctrl_c_frees_the_lock_despite_hold_at_least() {
     let redis = RedisServer::start();
     let shell = Terminal::with_shell(&redis);
-    shell.type_in("$LOCK job --hold-at-least 1h -- sh -c 'echo inside; exec sleep 600'\n");
+    shell.type_in("$LOCK job -n --hold-at-least 1h -- sh -c 'echo inside; exec sleep 600'\n");
     shell.wait_for("inside");
     shell.type_in(CTRL_C);
     shell.wait_for_code(130);

@@ -98,7 +98,7 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 43] = [
+const CASES: [Case; 44] = [
     (&["eviction"], || {
         replying(
             "INFO",
@@ -239,6 +239,7 @@ const CASES: [Case; 43] = [
     (&["fences"], || with_fences(22_000).into()),
     (&["persistence"], || with("appendonly", "no")),
     (&["fsync"], || with("appendfsync", "no")),
+    (&["fsync-rewrite"], || with("no-appendfsync-on-rewrite", "yes")),
     (&["min-replicas"], || {
         let primary = sound().start();
         let replica = sound().replica_of(&primary).start();

@@ -49,3 +49,30 @@ async fn commands_need_only_the_rights_to_their_namespace() {
     assert_eq!(server.cli(&["EXISTS", "shop:locks:room:42", "room:1"]), "1");
     assert_eq!(cache_lock(&url, &["ls", "--namespace", "{shop}"]).code, Some(64));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pattern_or_doubled_namespace_is_not_reported_as_free() {
+    let server = RedisServer::start();
+    let url = server.url();
+    let locks = LockManager::builder().namespace("shop").connect(&url).await.expect("it runs");
+    let _guards = (hold(&locks, "wallet:3").await, hold(&locks, "literal:*").await);
+    let run =
+        |arguments: &[&str]| cache_lock(&url, &[arguments, &["--namespace", "shop"]].concat());
+
+    for (key, explanation) in [
+        ("wallet:*", "a pattern is not expanded; list the locks with `cache-lock ls 'wallet:*'`"),
+        ("shop:wallet:3", "the namespace is doubled, since it precedes each key; write 'wallet:3'"),
+    ] {
+        for command in [&["show"][..], &["show", "--json"], &["release", "--force", "--yes"]] {
+            let output = run(&[command, &[key]].concat());
+            assert_eq!(output.code, Some(1), "{output:?}");
+            assert!(output.stderr.contains(explanation), "{output:?}");
+            assert!(!format!("{output:?}").contains("is free"), "{output:?}");
+        }
+    }
+
+    for key in ["wallet:3", "literal:*"] {
+        let output = run(&["show", key]);
+        assert_eq!((output.code, &*output.stderr), (Some(0), ""));
+    }
+}

@@ -103,7 +103,7 @@ fn value_that_may_be_no_lock_gets_a_warning() {
         (marked_at_the_limit, "too long to be a lock", 1),
     ] {
         for json in [&[][..], &["--json"]] {
-            server.cli(&["SET", "user:42", &value]);
+            server.cli(&["SET", "user:42", &value, "EX", "600"]);
             let arguments = [&["release", "user:42", "--force", "--yes"], json].concat();
             let output = cache_lock(&server.url(), &arguments);
 
@@ -113,4 +113,27 @@ fn value_that_may_be_no_lock_gets_a_warning() {
             assert_eq!(server.cli(&["EXISTS", "user:42"]), code.to_string());
         }
     }
+}
+
+#[test]
+fn foreign_value_without_an_expiry_is_not_deleted() {
+    let server = RedisServer::start();
+    server.cli(&["SET", "stock:7", "250"]);
+
+    let output = cache_lock(&server.url(), &["release", "stock:7", "--force", "--yes"]);
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(output.stderr.contains("`redis-cli DEL 'stock:7'`"), "{output:?}");
+    assert_eq!(server.cli(&["GET", "stock:7"]), "250");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_lock_without_an_expiry_is_released() {
+    let server = RedisServer::start();
+    let _guard = hold(&manager(&server.url()).await, "room:42").await;
+    server.cli(&["PERSIST", "room:42"]);
+
+    assert_eq!(
+        cache_lock(&server.url(), &["release", "room:42", "--force", "--yes"]).code,
+        Some(0)
+    );
 }

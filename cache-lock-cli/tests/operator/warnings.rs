@@ -1,6 +1,6 @@
 //! Input that is accepted although it is probably a mistake.
 
-use test_support::RedisServer;
+use test_support::{RedisServer, Running};
 
 use crate::{cache_lock, json};
 
@@ -9,8 +9,7 @@ fn suspicious_input_is_printed_and_fails_doctor() {
     let server = RedisServer::start();
     let url = server.url();
     for (url, namespace, cause) in [
-        (format!("{url}?node=b&node=c"), "", "`redis-quorum://`"),
-        (format!("{url}?namespace=shop"), "", "`--namespace`"),
+        (format!("{url}?pool=8"), "", "unknown URL parameters"),
         (url.clone(), "\"shop\"", "quotes"),
         (url.clone(), "$ENV:locks", "not expanded"),
         (url, ":locks", "empty variable"),
@@ -32,7 +31,7 @@ fn suspicious_input_is_printed_and_fails_doctor() {
 }
 
 #[test]
-fn nested_command_warns_if_it_leaves_the_namespace() {
+fn nested_exec_must_name_its_namespace() {
     let server = RedisServer::start();
     let url = server.url();
     let nested = |inner: &[&str]| {
@@ -49,10 +48,64 @@ fn nested_command_warns_if_it_leaves_the_namespace() {
         let run = cache_lock(&url, &[&outer, inner, &["exec", "-n", "job", "--", "true"]].concat());
         (run.code, run.stderr)
     };
-    let (code, warning) = nested(&[]);
-    assert!(code == Some(0) && warning.contains("`--namespace shop`"), "{warning}");
+    let (code, error) = nested(&[]);
+    assert_eq!(code, Some(64), "{error}");
+    assert!(
+        error.contains("`--namespace 'shop'`") && error.contains("`--namespace ''`"),
+        "{error}"
+    );
     assert_eq!(nested(&["--namespace", "shop"]), (Some(75), String::new()));
     assert_eq!(nested(&["--namespace", ""]), (Some(0), String::new()));
+}
+
+#[test]
+fn nested_exec_may_name_the_namespace_of_its_environment() {
+    let server = RedisServer::start();
+    let url = format!("REDIS_URL={}", server.url());
+    let program = env!("CARGO_BIN_EXE_cache-lock");
+    let nested = |outer: &str, inner: &[&str]| {
+        let start = [&url, "CACHE_LOCK_NAMESPACE=base", program, "exec", outer, "a", "--", program];
+        Running::start("env", &[&start, inner].concat()).finish()
+    };
+
+    let exec = ["exec", "b", "--", "true"];
+    assert_eq!(nested("--namespace=shop", &exec).code, Some(64));
+    assert_eq!(nested("--namespace=base", &exec).code, Some(0));
+    for inner in [
+        ["--namespace=base", "exec", "b", "--", "true"],
+        ["exec", "--namespace=base", "b", "--", "true"],
+    ] {
+        assert_eq!(nested("--namespace=shop", &inner).code, Some(0));
+    }
+
+    let listed = nested("--namespace=shop", &["ls"]);
+    assert!(listed.code == Some(0) && listed.stderr.contains("`--namespace 'shop'`"), "{listed:?}");
+}
+
+#[test]
+fn only_exec_refuses_a_server_that_evicts_held_locks() {
+    let limited = RedisServer::builder().config("maxmemory", "100mb");
+    let server = limited.config("maxmemory-policy", "allkeys-lfu").start();
+    let url = server.url();
+
+    let refused = cache_lock(&url, &["exec", "job", "-w", "1m", "--", "echo", "ran"]);
+    assert_eq!((refused.code, &*refused.stdout), (Some(64), ""));
+    assert!(refused.stderr.contains("--allow-eviction"), "{refused:?}");
+
+    let exec = ["exec", "job", "--allow-eviction", "--", "true"];
+    assert_eq!(cache_lock(&url, &exec).code, Some(0));
+    let allowing = format!("{url}?allow_eviction=true");
+    let run = cache_lock(&allowing, &["exec", "job", "--", "true"]);
+    assert_eq!((run.code, &*run.stderr), (Some(0), ""));
+
+    for (arguments, code) in [
+        (&["ls"][..], 0),
+        (&["show", "job"], 1),
+        (&["release", "job", "--force", "--yes"], 1),
+        (&["doctor"], 1),
+    ] {
+        assert_eq!(cache_lock(&url, arguments).code, Some(code), "{arguments:?}");
+    }
 }
 
 #[test]

@@ -125,6 +125,7 @@ fn each_argument_fills_its_own_field_and_is_documented() {
             ("options", args.options.is_some()),
             ("when", args.when.is_some()),
             ("with", args.with.is_some()),
+            ("allow", !args.allowed.is_empty()),
             ("crate", args.krate.is_some()),
         ];
         let read: Vec<_> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
@@ -213,7 +214,7 @@ fn value_after_the_template_belongs_in_the_template() {
 /// 0 is exempt, since it is the same in any unit.
 #[test]
 fn small_integer_needs_a_unit() {
-    for (name, least) in [("timeout", 100), ("expire", 1000), ("max_hold", 1000)] {
+    for (name, least) in [("timeout", 100), ("expire", 1000)] {
         for count in [1, 5, least - 1] {
             let (_, errors) = read(&format!("prefix = \"a\", {name} = {count}"));
             assert_eq!(errors.len(), 1, "{errors:?}");
@@ -223,6 +224,25 @@ fn small_integer_needs_a_unit() {
         assert_eq!(read(&format!("prefix = \"a\", {name} = {least}")).1, [""; 0]);
     }
     assert_eq!(read("prefix = \"a\", timeout = 0").1, [""; 0]);
+}
+
+#[test]
+fn time_that_ends_the_exclusion_needs_a_unit_at_any_size() {
+    for (name, beside) in [("max_hold", ""), ("hold_at_least", ""), ("expire", "renew = false")] {
+        let errors = |value| read(&format!("prefix = \"a\", {name} = {value}, {beside}")).1;
+
+        for number in ["3600", "60000"] {
+            let errors = errors(number);
+            assert_eq!(errors.len(), 1, "{errors:?}");
+            assert!(errors[0].starts_with(&format!("`{name}` needs a unit")), "{errors:?}");
+            assert!(errors[0].contains(&format!("`{name} = \"{number}ms\"`")), "{errors:?}");
+        }
+        assert_eq!(errors("\"3600ms\""), [""; 0]);
+    }
+
+    for text in ["hold_at_least = 0", "timeout = 2000, expire = 1000, renew = true"] {
+        assert_eq!(read(&format!("prefix = \"a\", {text}")).1, [""; 0]);
+    }
 }
 
 #[test]

@@ -30,7 +30,7 @@ impl Args {
     }
 }
 
-fn names_variable(tokens: TokenStream, name: &str) -> bool {
+pub(crate) fn names_variable(tokens: TokenStream, name: &str) -> bool {
     let tokens: Vec<_> = tokens.into_iter().collect();
 
     tokens.iter().enumerate().any(|(index, token)| match token {

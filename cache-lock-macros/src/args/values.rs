@@ -129,7 +129,7 @@ pub(super) fn template(literal: &LitStr, errors: &mut Errors) -> Template {
     Template { span: literal.span(), segments, is_valid }
 }
 
-pub(super) fn time(
+fn unchecked_time(
     name: &'static str,
     input: ParseStream<'_>,
     errors: &mut Errors,
@@ -155,12 +155,12 @@ pub(super) fn time(
 }
 
 /// Parses a duration, and checks it against the limits of its argument.
-pub(super) fn limited_time(
+pub(super) fn time(
     name: &'static str,
     input: ParseStream<'_>,
     errors: &mut Errors,
 ) -> syn::Result<Time> {
-    let time = time(name, input, errors)?;
+    let time = unchecked_time(name, input, errors)?;
     if let Time::Millis(millis, span) = time
         && let Err(message) = duration::check(name, millis)
     {
@@ -172,10 +172,8 @@ pub(super) fn limited_time(
 /// The greatest bare integer that probably means seconds. 0 is the same in any unit.
 fn greatest_suspect(name: &str) -> u64 {
     match name {
-        // It is usually minutes or hours, and other schedulers count it in seconds.
-        "hold_at_least" => 86_400,
         // A lease below a second is rare, but Redis's `EX 300` is common.
-        "expire" | "max_hold" => 999,
+        "expire" => 999,
         _ => 99,
     }
 }
@@ -187,14 +185,12 @@ fn literal_time(
     errors: &mut Errors,
 ) -> syn::Result<Time> {
     let millis = match literal {
-        Lit::Str(text) => {
-            let parsed = duration::parse(name, &text.value());
-            if name == "max_hold" && matches!(parsed, Ok(..duration::EXPIRE_MIN)) {
-                errors.warn(text.span(), "`max_hold` is below the shortest lease, so every call fails; set it to at least 100ms");
-            }
-            parsed
-        }
+        Lit::Str(text) => duration::parse(name, &text.value()),
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
+            // Other schedulers count these in seconds, and too short a time ends the exclusion.
+            Ok(number @ 1..) if matches!(name, "max_hold" | "hold_at_least") => {
+                Err(duration::needs_unit(name, number, ""))
+            }
             Ok(millis @ 1..) if millis <= greatest_suspect(name) => {
                 let message = duration::bare(name, millis);
                 if duration::check(name, millis).is_err() {

@@ -1,4 +1,4 @@
-//! Warns about work before the box, which runs without the lock.
+//! Reports work before the box, which runs without the lock.
 
 use proc_macro2::{Ident, TokenStream, TokenTree};
 use quote::quote;
@@ -6,7 +6,7 @@ use syn::{
     Block, Expr, Local, Macro, Stmt, Token, UnOp, punctuated::Punctuated, spanned::Spanned as _,
 };
 
-use crate::{errors::Errors, pattern};
+use crate::{errors::Errors, guess::Guess, pattern};
 
 /// The functions and methods that make an owned value for an `async move` block.
 const COPIES: &[&str] = &[
@@ -26,7 +26,7 @@ const COPIES: &[&str] = &[
     "to_vec",
 ];
 
-/// Warns about the first statement before the final `Box::pin` that does more than copy a value.
+/// Reports the first statement before the final `Box::pin` that does more than copy a value.
 ///
 /// The key is computed before the block. So if a statement that normalises it moved there, calls for
 /// the same resource would get different locks.
@@ -51,7 +51,9 @@ pub(super) fn check_work_before_box(
         ),
         (None, None) => "move it into the `async` block".to_owned(),
     };
-    errors.warn(work.span(), format!("this statement runs before the lock is acquired; {advice}"));
+
+    let message = format!("this statement runs before the lock is acquired; {advice}");
+    errors.guess(Guess::WorkBeforeBox, work.span(), message);
 }
 
 fn defined_names(statement: &Stmt) -> Vec<&Ident> {

@@ -4,13 +4,12 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 
 use super::Expansion;
-use crate::{args::OnLostArg, types};
+use crate::args::OnLostArg;
 
 impl Expansion<'_> {
     pub(super) fn inline(&self) -> TokenStream {
         let guard = self.guard();
         let type_hint = &self.function.type_hint;
-        let check = self.check_returned_future();
         let arguments = &self.function.arguments;
         let acquire = self.acquire();
         let lock = self.lock_reference();
@@ -23,7 +22,6 @@ impl Expansion<'_> {
         // first: at the end of the body, on unwinding, and when the future is dropped.
         quote_spanned! {Span::mixed_site()=>
             #type_hint
-            #check
             let #guard;
             let outcome = {
                 #(#arguments)*
@@ -35,19 +33,6 @@ impl Expansion<'_> {
             #release
             #finish
         }
-    }
-
-    /// Has rustc warn if a plain `fn` returns a future that a type alias hides from the attribute.
-    fn check_returned_future(&self) -> Option<TokenStream> {
-        let returns = &self.function.returns;
-        if self.function.is_async || types::has_placeholder(returns) {
-            return None;
-        }
-
-        let private = self.private();
-        Some(
-            quote_spanned!(Span::mixed_site()=> #private::returns::<#returns>().cache_lock_check();),
-        )
     }
 
     fn hold(&self) -> TokenStream {

@@ -7,6 +7,7 @@ use syn::{Expr, spanned::Spanned as _};
 use super::Expansion;
 use crate::{
     args::Prefix,
+    guess::Guess,
     options,
     scope::{Part, Value},
 };
@@ -42,7 +43,18 @@ impl Expansion<'_> {
         let span = keys.span().resolved_at(Span::mixed_site());
         let private = self.crate_path.private(span);
         let keys = self.expression(keys);
-        quote_spanned!(span=> #private::keys(#prefix, #keys))
+        let check = (!self.args.allows(Guess::MapEntries))
+            .then(|| quote_spanned!(span=> #private::elements_of(&__values).cache_lock_check();));
+
+        // Unlike a `let`, a `match` keeps the temporaries of the expression alive.
+        quote_spanned! {span=>
+            match #keys {
+                __values => {
+                    #check
+                    #private::keys(#prefix, __values)
+                }
+            }
+        }
     }
 
     fn filled_template(&self, prefix: &TokenStream) -> TokenStream {

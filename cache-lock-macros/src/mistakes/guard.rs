@@ -1,8 +1,9 @@
-//! Warns if a body moves or releases the borrowed guard, or reads the fencing token of a shared
-//! lock. Rustc's own errors do not explain these mistakes, so the warnings suggest a fix.
+//! Finds a body that moves or releases the borrowed guard, or reads the fencing token of a shared
+//! lock.
 //!
-//! They are not errors, since a macro cannot know what `spawn` or `release` resolves to. If the
-//! body rebinds the guard's name, the name may mean another value, so nothing is reported.
+//! Rustc accepts `drop(lock)`, so that is an error. It rejects the other mistakes without explaining
+//! them, so they get a warning that suggests a fix. If the body rebinds the guard's name, the name
+//! may mean another value, so nothing is reported.
 
 use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use quote::ToTokens as _;
@@ -12,7 +13,7 @@ use syn::{
     visit::{self, Visit},
 };
 
-use crate::{args::Args, errors::Errors, key::unspaced, pattern};
+use crate::{args::Args, errors::Errors, guess::Guess, key::unspaced, pattern};
 
 /// The methods that only the guard of an exclusive lock has.
 const FENCED_METHODS: [&str; 2] = ["token", "fenced"];
@@ -27,16 +28,22 @@ pub(super) fn check(bind: &Ident, args: &Args, body: &[Stmt], errors: &mut Error
         is_spawned: false,
         is_rebound: false,
         found: Vec::new(),
+        drops: Vec::new(),
     };
 
     for statement in body {
         search.visit_stmt(statement);
     }
 
-    if !search.is_rebound {
-        for (span, message) in search.found {
-            errors.warn(span, message);
-        }
+    if search.is_rebound {
+        return;
+    }
+
+    for span in search.drops {
+        errors.guess(Guess::DroppedGuard, span, only_borrows(bind));
+    }
+    for (span, message) in search.found {
+        errors.warn(span, message);
     }
 }
 
@@ -51,6 +58,8 @@ struct Search<'a> {
     is_spawned: bool,
     is_rebound: bool,
     found: Vec<(Span, String)>,
+    /// The calls of `drop` on the guard.
+    drops: Vec<Span>,
 }
 
 impl Search<'_> {
@@ -86,8 +95,11 @@ impl Search<'_> {
     /// Whether the expression is the guard itself, outside spawned code, so that the body could try
     /// to release it.
     fn may_release(&self, expr: &Expr) -> bool {
-        let is_guard = matches!(expr, Expr::Path(path) if path.path.is_ident(self.bind));
-        is_guard && !self.is_spawned && !self.is_option
+        self.is_guard(expr) && !self.is_option
+    }
+
+    fn is_guard(&self, expr: &Expr) -> bool {
+        matches!(expr, Expr::Path(path) if path.path.is_ident(self.bind)) && !self.is_spawned
     }
 
     /// Whether a parameter of the closure has the guard's name.
@@ -126,8 +138,8 @@ impl<'ast> Visit<'ast> for Search<'_> {
         let Expr::Path(path) = &*call.func else { return visit::visit_expr_call(self, call) };
 
         let is_drop = path.path.segments.last().is_some_and(|name| name.ident == "drop");
-        if is_drop && call.args.len() == 1 && self.may_release(&call.args[0]) {
-            self.found.push((path.path.segments[0].ident.span(), only_borrows(self.bind)));
+        if is_drop && call.args.len() == 1 && self.is_guard(&call.args[0]) {
+            self.drops.push(path.path.segments[0].ident.span());
         }
 
         if !is_spawn(&path.path) {

@@ -9,6 +9,7 @@ use crate::{
     args::Args,
     errors::Errors,
     function::Function,
+    guess::Guess,
     key::{self, unspaced},
     types,
 };
@@ -25,7 +26,7 @@ pub(super) fn check_exact_key(key: &Expr, function: &Function, errors: &mut Erro
         if has_parameter && matches!(key, Expr::Lit(_)) {
             errors.on(key, format!("`exact_key` is not a template; use `prefix` and `key`, or `exact_key = LockKey::new(prefix).part(value)`, which both escape the value. Write `exact_key = {formatted}` only for {EXISTING_KEY}. If the braces are a Redis hash tag, use a `const`"));
         } else if has_parameter || key::names_in_braces(&text).any(key::is_constant_name) {
-            errors.warn(literal.span(), format!("this text is not a template, so the lock's key has the braces as they are; write `LockKey::new(prefix).part(value)`, which escapes the value, or `{formatted}` for a key that other software locks. If the braces are a Redis hash tag, move the text into a `const`. {NEW_KEY}"));
+            errors.guess(Guess::LiteralKey, literal.span(), format!("this text is not a template, so the lock's key has the braces as they are; write `LockKey::new(prefix).part(value)`, which escapes the value, or `{formatted}` for a key that other software locks. {NEW_KEY}"));
         }
     }
 }
@@ -55,10 +56,15 @@ pub(super) fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: 
     check_collection(keys, function, errors);
     check_map(keys, function, errors);
 
+    // `check_collection` may have reported the same text.
+    if !errors.is_empty() {
+        return;
+    }
+
     for literal in unformatted_strings(keys.to_token_stream()) {
         if key::names_in_braces(&literal.value()).any(|name| !name.is_empty()) {
             let remedy = remedy_for_template(&literal.value());
-            errors.warn(literal.span(), format!("this text is not a template, so every call locks the same key; {remedy}. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`. {NEW_KEY}"));
+            errors.guess(Guess::LiteralKey, literal.span(), format!("this text is not a template, so every call locks the same key; {remedy}. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`. {NEW_KEY}"));
         }
     }
 }
@@ -133,12 +139,14 @@ fn check_template(value: &Expr, errors: &mut Errors) {
     }
 }
 
-/// Warns about a map, whose entries are valid key parts.
+/// Reports a map by the name of its type, since its entries are valid key parts. The runtime's
+/// `private/maps.rs` finds the standard maps wherever they are.
 fn check_map(keys: &Expr, function: &Function, errors: &mut Errors) {
     if let Some(name) = iterated_name(keys)
         && function.likely_type_of(name).is_some_and(types::is_map)
     {
-        errors.warn(
+        errors.guess(
+            Guess::MapEntries,
             name.span(),
             format!("`{name}` is a map, so each value would be a part of its lock's key, and calls with different values would not exclude each other; write `keys = {name}.keys()`. {NEW_KEY}"),
         );

@@ -7,18 +7,19 @@ use syn::{
     visit::{self, Visit},
 };
 
-use crate::{errors::Errors, function::Function};
+use crate::{errors::Errors, function::Function, guess::Guess};
 
 pub(super) fn check_with(with: &Expr, function: &Function, errors: &mut Errors) {
     if creates_a_manager(with) && !function.runs_once() {
-        errors.warn(
+        errors.guess(
+            Guess::NewManager,
             with.span(),
             "each call would create a `LockManager` with its own connections or memory; create the manager when the program starts, and pass it here, as in `with = self.locks`",
         );
     }
 }
 
-/// Warns about a locked `main` that installs the manager which its own lock needs.
+/// Reports a locked `main` that installs the manager which its own lock needs.
 pub(super) fn check_late_install(function: &Function, errors: &mut Errors) {
     if function.name() != "main" || function.receiver.is_some() {
         return;
@@ -30,7 +31,8 @@ pub(super) fn check_late_install(function: &Function, errors: &mut Errors) {
     }
 
     if search.is_found {
-        errors.warn(
+        errors.guess(
+            Guess::NewManager,
             function.name().span(),
             "the lock is acquired before the body of `main` can install a manager; move the attribute and the work to a function that `main` calls after `install`",
         );

@@ -1,18 +1,32 @@
 //! Finds a transaction that the caller commits after the lock is released.
 
+use proc_macro2::{Ident, Span};
+use quote::quote;
 use syn::{
-    FnArg, GenericArgument, Pat, PatType, Path, PathArguments, PathSegment, Type,
+    FnArg, GenericArgument, Pat, PatType, Path, PathArguments, PathSegment, Type, TypePath,
+    ext::IdentExt as _,
     spanned::Spanned as _,
+    visit::{self, Visit},
 };
 
-use crate::{args::Args, errors::Errors, function::Function};
+use crate::{
+    args::{Args, uses::names_variable},
+    errors::Errors,
+    function::Function,
+    guess::Guess,
+};
 
-/// The aliases of sqlx, and the type of SeaORM.
-const TRANSACTIONS: [&str; 4] =
-    ["PgTransaction", "MySqlTransaction", "SqliteTransaction", "DatabaseTransaction"];
+/// The aliases of sqlx, the type of SeaORM, and the session that carries a transaction of MongoDB.
+const TRANSACTIONS: [&str; 5] = [
+    "PgTransaction",
+    "MySqlTransaction",
+    "SqliteTransaction",
+    "DatabaseTransaction",
+    "ClientSession",
+];
 
-/// The types of sqlx, Diesel, diesel-async and MongoDB that may be inside a transaction.
-const CONNECTIONS: [&str; 8] = [
+/// The types of sqlx, Diesel and diesel-async that may be inside a transaction.
+const CONNECTIONS: [&str; 7] = [
     "PgConnection",
     "MySqlConnection",
     "SqliteConnection",
@@ -20,7 +34,6 @@ const CONNECTIONS: [&str; 8] = [
     "MysqlConnection",
     "AsyncPgConnection",
     "AsyncMysqlConnection",
-    "ClientSession",
 ];
 
 /// The crates whose `Transaction` is often written without its lifetime.
@@ -29,42 +42,78 @@ const DRIVERS: [&str; 4] = ["rusqlite", "postgres", "tokio_postgres", "deadpool_
 /// The names of a parameter that say that its connection is inside a transaction.
 const NAMES: [&str; 4] = ["tx", "txn", "trx", "transaction"];
 
+const TOO_LATE: &str = "the caller commits this transaction after the lock is released, so the next holder can miss its writes";
+
 pub(super) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     // Such a function fences its writes, excludes no writer, or may run under its caller's lock.
-    if args.bind.is_some() || args.is_shared() || args.reentrant.is_some() {
+    let uses_guard = args.bind.as_ref().is_some_and(|bind| is_used(bind, function));
+    if uses_guard || args.is_shared() || args.reentrant.is_some() {
         return;
     }
 
     let borrowed = function.inputs.iter().find_map(|(input, _)| match input {
-        FnArg::Typed(parameter) if borrows_a_transaction(parameter) => Some(parameter),
+        FnArg::Typed(parameter) if borrows_a_transaction(parameter, function) => Some(parameter),
         _ => None,
     });
 
     if let Some(parameter) = borrowed {
-        errors.warn(
+        errors.guess(
+            Guess::BorrowedTransaction,
             parameter.pat.span(),
-            "the caller commits this transaction after the lock is released, so the next holder can miss its writes; take the pool or client instead, and begin and commit inside this function. A transaction that is nested in the borrowed one commits nothing. If this is no database transaction, put `#[allow(deprecated)]` on the function",
+            format!("{TOO_LATE}; take the pool or client instead, and begin and commit inside this function. A transaction that is nested in the borrowed one commits nothing"),
         );
+    } else if let Some(span) = returned_transaction(&function.returns) {
+        let message = format!("{TOO_LATE}; commit it inside this function instead of returning it");
+        errors.guess(Guess::BorrowedTransaction, span, message);
     }
 }
 
-fn borrows_a_transaction(parameter: &PatType) -> bool {
+fn is_used(name: &Ident, function: &Function) -> bool {
+    let body = &function.body;
+    names_variable(quote!(#(#body)*), &name.unraw().to_string())
+}
+
+fn borrows_a_transaction(parameter: &PatType, function: &Function) -> bool {
     let Pat::Ident(pattern) = &*parameter.pat else { return false };
     let name = pattern.ident.to_string();
 
     // A transaction that the body does not use has none of its writes.
-    if name.starts_with('_') {
+    if name.starts_with('_') && !is_used(&pattern.ident, function) {
         return false;
     }
 
     let Some(path) = referent(&parameter.ty, false) else { return false };
+    let is_connection =
+        path.segments.last().is_some_and(|last| CONNECTIONS.iter().any(|ty| last.ident == ty));
+
+    is_transaction(path) || (is_connection && NAMES.contains(&&*name))
+}
+
+fn returned_transaction(returns: &Type) -> Option<Span> {
+    struct Search(Option<Span>);
+
+    impl Visit<'_> for Search {
+        fn visit_type_path(&mut self, ty: &TypePath) {
+            if is_transaction(&ty.path) {
+                self.0 = ty.path.segments.last().map(|last| last.ident.span());
+            }
+            visit::visit_type_path(self, ty);
+        }
+    }
+
+    let mut search = Search(None);
+    search.visit_type(returns);
+    search.0
+}
+
+fn is_transaction(path: &Path) -> bool {
     let Some(last) = path.segments.last() else { return false };
     let is_of_driver = DRIVERS.iter().any(|driver| path.segments[0].ident == driver);
 
     match last.ident.to_string().as_str() {
         // Without a lifetime or the name of a driver, it is more likely a payment.
         "Transaction" => has_lifetime(last) || is_of_driver,
-        ty => TRANSACTIONS.contains(&ty) || (CONNECTIONS.contains(&ty) && NAMES.contains(&&*name)),
+        ty => TRANSACTIONS.contains(&ty),
     }
 }
 
@@ -100,19 +149,26 @@ mod tests {
 
     use crate::cache_lock_at;
 
-    fn warns(arguments: &str, parameter: &str) -> bool {
+    fn refuses_function(arguments: &str, item: &str) -> bool {
         let arguments = format!(r#"prefix = "wallet", key = "{{id}}", {arguments}"#);
-        let item = format!("async fn add(id: i64, {parameter}) -> Done {{ Ok(()) }}");
 
-        let [arguments, item] = [arguments, item].map(|text| text.parse().expect("it has tokens"));
+        let [arguments, item] = [&arguments, item].map(|text| text.parse().expect("it has tokens"));
         let expanded = cache_lock_at(arguments, item, quote!(::cache_lock)).to_string();
-        assert!(!expanded.contains("compile_error"), "{expanded}");
 
-        expanded.contains("after the lock is released")
+        let is_refused = expanded.contains("compile_error");
+        assert_eq!(is_refused, expanded.contains("after the lock is released"), "{expanded}");
+        is_refused
+    }
+
+    fn refuses(arguments: &str, parameter: &str) -> bool {
+        refuses_function(
+            arguments,
+            &format!("async fn add(id: i64, {parameter}) -> Done {{ Ok(()) }}"),
+        )
     }
 
     #[test]
-    fn transaction_gets_a_warning_only_if_it_is_borrowed() {
+    fn transaction_is_refused_only_if_it_is_borrowed() {
         for ty in [
             "Transaction<'_, Postgres>",
             "sqlx::Transaction<'static, sqlx::MySql>",
@@ -124,36 +180,66 @@ mod tests {
             "sea_orm::DatabaseTransaction",
             "rusqlite::Transaction",
             "::postgres::Transaction",
+            "mongodb::ClientSession",
         ] {
             for reference in ["&", "&mut ", "&'a mut ", "&mut &mut "] {
-                assert!(warns("", &format!("db: {reference}{ty}")), "{reference}{ty}");
+                assert!(refuses("", &format!("db: {reference}{ty}")), "{reference}{ty}");
             }
 
-            assert!(warns("", &format!("db: Option<&mut {ty}>")), "{ty}");
-            assert!(warns("", &format!("db: &mut std::option::Option<{ty}>")), "{ty}");
+            assert!(refuses("", &format!("db: Option<&mut {ty}>")), "{ty}");
+            assert!(refuses("", &format!("db: &mut std::option::Option<{ty}>")), "{ty}");
 
-            assert!(!warns("", &format!("tx: Option<{ty}>")), "{ty}");
-            assert!(!warns("", &format!("mut tx: {ty}")), "{ty}");
-            assert!(!warns("", &format!("_tx: &{ty}")), "{ty}");
+            assert!(!refuses("", &format!("tx: Option<{ty}>")), "{ty}");
+            assert!(!refuses("", &format!("mut tx: {ty}")), "{ty}");
+            assert!(!refuses("", &format!("_tx: &{ty}")), "{ty}");
         }
     }
 
     #[test]
-    fn connection_gets_a_warning_only_under_the_name_of_a_transaction() {
-        for ty in ["PgConnection", "diesel_async::AsyncPgConnection", "mongodb::ClientSession"] {
+    fn connection_is_refused_only_under_the_name_of_a_transaction() {
+        for ty in ["PgConnection", "diesel_async::AsyncPgConnection"] {
             for name in ["tx", "mut txn", "trx", "transaction"] {
-                assert!(warns("", &format!("{name}: &mut {ty}")), "{name}: {ty}");
-                assert!(!warns("", &format!("{name}: {ty}")), "{name}: {ty}");
+                assert!(refuses("", &format!("{name}: &mut {ty}")), "{name}: {ty}");
+                assert!(!refuses("", &format!("{name}: {ty}")), "{name}: {ty}");
             }
 
             for name in ["conn", "session", "ctx", "_"] {
-                assert!(!warns("", &format!("{name}: &mut {ty}")), "{name}: {ty}");
+                assert!(!refuses("", &format!("{name}: &mut {ty}")), "{name}: {ty}");
             }
         }
     }
 
     #[test]
-    fn other_types_get_no_warning() {
+    fn returned_transaction_is_refused() {
+        let returning =
+            |ty| refuses_function("", &format!("async fn add(id: i64) -> Result<{ty}, E> {{}}"));
+
+        for ty in ["PgTransaction<'static>", "(u64, Transaction<'_, Postgres>)", "ClientSession"] {
+            assert!(returning(ty), "{ty}");
+        }
+        for ty in ["Transaction", "Vec<billing::Transaction>", "PgConnection"] {
+            assert!(!returning(ty), "{ty}");
+        }
+    }
+
+    #[test]
+    fn bound_guard_excuses_a_transaction_only_if_the_body_uses_it() {
+        let with_body = |body| {
+            let item = format!("async fn add(id: i64, tx: &mut PgConnection) -> Done {{ {body} }}");
+            refuses_function("bind = lock", &item)
+        };
+
+        for body in ["write(tx, lock.token())", "write(tx, lock)", r#"query!("..", lock.token())"#]
+        {
+            assert!(!with_body(body), "{body}");
+        }
+        for body in ["write(tx)", "write(tx, CACHE.lock())", r#"write(tx, "lock")"#] {
+            assert!(with_body(body), "{body}");
+        }
+    }
+
+    #[test]
+    fn other_types_are_accepted() {
         for ty in [
             "&PgPool",
             "&Pool<Postgres>",
@@ -165,19 +251,19 @@ mod tests {
             "&[Transaction<'_>]",
             "&mpsc::Sender<Transaction<'static>>",
         ] {
-            assert!(!warns("", &format!("tx: {ty}")), "{ty}");
+            assert!(!refuses("", &format!("tx: {ty}")), "{ty}");
         }
     }
 
     #[test]
-    fn some_arguments_silence_the_warning() {
+    fn some_arguments_excuse_a_transaction() {
         let parameter = "tx: &mut PgConnection";
 
-        for arguments in ["bind = lock", "read", "permits = 4", "reentrant"] {
-            assert!(!warns(arguments, parameter), "{arguments}");
+        for arguments in ["allow(borrowed_transaction)", "read", "permits = 4", "reentrant"] {
+            assert!(!refuses(arguments, parameter), "{arguments}");
         }
-        for arguments in ["fair", "when = id > 0", r#"timeout = "5s""#] {
-            assert!(warns(arguments, parameter), "{arguments}");
+        for arguments in ["bind = lock", "fair", "when = id > 0", r#"timeout = "5s""#] {
+            assert!(refuses(arguments, parameter), "{arguments}");
         }
     }
 }

@@ -126,6 +126,16 @@ impl Deployment for QuorumStore {
         Box::pin(self.quorum.members.connect(&self.quorum.driver, give_up))
     }
 
+    fn check_eviction(&self, _: Instant) -> Response<'_, ()> {
+        let members = &self.quorum.members;
+        let check = |server: usize| {
+            let checked = members.links[server].server.capabilities.check_eviction();
+            checked.map_err(|error| members.locate(server, error))
+        };
+
+        Box::pin(ready((0..members.len()).try_for_each(check)))
+    }
+
     /// The connections are new, and do not wait out a restart.
     fn handles(&self, _: Instant) -> BoxFuture<'_, (Vec<ServerHandle>, Option<BackendError>)> {
         let links = self.quorum.members.unchecked_links(&self.quorum.driver);

@@ -7,6 +7,11 @@ use std::time::Duration;
 /// # Errors
 /// What is wrong with the text, and an example.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    if has_split_number(text) {
+        return Err(format!(
+            "{text:?} has a number without a unit; give each number one, as in \"2m 30s\", and put no space inside a number"
+        ));
+    }
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
     }
@@ -19,6 +24,15 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(&normalized).map_err(|error| {
         format!("{text:?} is not a duration such as \"10s\" or \"250ms\": {error}")
     })
+}
+
+/// humantime skips the space in `2 30s`, and reads 230 s.
+fn has_split_number(text: &str) -> bool {
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let words = text.split_whitespace();
+
+    let mut pairs = words.clone().zip(words.skip(1));
+    pairs.any(|(word, next)| word.ends_with(is_numeric) && next.starts_with(is_numeric))
 }
 
 /// Adds up the terms, since humantime panics if their sum is exactly 2^64 seconds. Catching

@@ -340,7 +340,8 @@ impl From<&Self> for LockKey {
     note = "if the wrapper's field is private, as in actix-web's `Path`, use a method that borrows the value, as in `{{p.as_ref()}}`",
     note = "for a float, pass an integer, such as cents for a price, or a string",
     note = "for an `Option`, decide what `None` means before the call, and pass a plain value",
-    note = "for a type from another crate, use its text, as in `{{id.to_string()}}`",
+    note = "for a type from another crate that has one text for each value, such as an IP address, write `{{id.to_string()}}`",
+    note = "equal JSON values, maps and decimals can print differently, so for them pass the strings or integers that identify the resource",
     note = "for a type of your own: `impl LockKeyPart for YourType {{ fn write_part(&self, part: &mut PartWriter<'_>) {{ self.id.write_part(part) }} }}`"
 )]
 pub trait LockKeyPart {

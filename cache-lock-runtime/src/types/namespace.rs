@@ -82,6 +82,12 @@ impl Namespace {
         KeyBuilder::new(&self.0).text(key.as_str()).finish()
     }
 
+    /// A name in the store, in the form that the user's calls and `cache-lock show` take.
+    #[cfg(feature = "redis")]
+    pub(crate) fn shown(&self, name: &LockKey) -> LockKey {
+        self.strip(name.as_str()).unwrap_or_else(|| name.clone())
+    }
+
     /// Returns the key of a name in the store, or `None` if the name lies outside the namespace.
     #[must_use]
     pub fn strip(&self, name: &str) -> Option<LockKey> {

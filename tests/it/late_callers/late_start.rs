@@ -43,7 +43,7 @@ async fn shutdown_keeps_the_lock_of_a_body_that_is_about_to_start(store: TestSto
 
 /// Its error has no `From<LockError>`, since the closure handles each failure before the body.
 #[cache_lock(
-    prefix = "job", options = SHORT_LEASE, hold_at_least = "1m", on_lost = "finish", with = locks,
+    prefix = "job", key = "", options = SHORT_LEASE, hold_at_least = "1m", on_lost = "finish", with = locks,
     or_else = |error| Err(Refused(error))
 )]
 async fn job(locks: &LockManager, has_run: &AtomicBool) -> Result<(), Refused> {

@@ -130,7 +130,7 @@ async fn try_that_is_polled_just_before_its_attempt_ends_is_repeated(store: Test
     drop(late.await.expect("the lock is free"));
 }
 
-#[cache_lock(prefix = "job", skip_if_locked, expire = EXPIRE, on_drop = "finish", with = locks)]
+#[cache_lock(prefix = "job", key = "", skip_if_locked, expire = EXPIRE, on_drop = "finish", with = locks)]
 async fn job_in_a_task(locks: LockManager) -> Result<Option<()>, LockError> {
     Ok(Some(()))
 }

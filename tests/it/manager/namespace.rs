@@ -4,9 +4,10 @@ use cache_lock::{
     Contention, LockError, LockManager, LockManagerBuilder, LockOptions, LockTicket, LostReason,
     MemoryStore,
 };
-use test_support::{LONG_LEASE, RedisServer, wait_until};
+use test_support::{LONG_LEASE, RedisServer, eventually, quorum_url, wait_until};
 
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, guarded, loss, on_each_store, release},
 };
@@ -165,4 +166,27 @@ fn invalid_namespace_is_explained() {
         assert!(error.starts_with("`namespace` is invalid") && error.contains(advice), "{error}");
     }
     within(&"x".repeat(128)).in_memory(MemoryStore::new()).expect("the longest one");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_release_is_logged_without_the_namespace() {
+    let log = Log::record();
+    let servers = [(); 3].map(|()| RedisServer::start());
+    let quorum = quorum_url(servers.iter().map(RedisServer::port), "0");
+
+    let mut held = Vec::new();
+    for (url, key) in [(servers[0].url(), "unreleased:single"), (quorum, "unreleased:quorum")] {
+        let locks = within("shop").connect(&url).await.expect("it runs");
+        held.push((key, locks.lock(key).await.expect("it is free"), locks));
+    }
+    servers.iter().for_each(RedisServer::kill);
+
+    for (key, guard, _locks) in held {
+        guard.release().await.expect_err("the servers are dead");
+        eventually("the warning has the key", || {
+            let records = log.about(&key.into());
+            records.iter().any(|record| record.message() == "lock not released yet; trying again")
+        })
+        .await;
+    }
 }

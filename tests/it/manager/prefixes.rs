@@ -8,7 +8,6 @@ use cache_lock::{
 use tokio::time::Instant;
 
 use crate::common::{
-    log::Log,
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, on_each_store},
     timing::round_trip,
@@ -90,15 +89,24 @@ async fn lock_waits_and_try_lock_does_not(store: TestStore) {
 }
 
 #[test]
-fn pattern_in_place_of_a_prefix_is_warned_of() {
-    let log = Log::record();
-    let builder =
-        LockManager::builder().options_for("suite:*", NONE).options_for("{suite}:eu", NONE);
-    builder.in_memory(MemoryStore::new()).expect("earlier releases accepted it");
-    let warnings = log.matching(|record| record.message().contains("suite"));
-    assert!(
-        matches!(&warnings[..], [only] if only.message().contains(r#"write `options_for("suite", ..)`"#))
-    );
+fn pattern_in_place_of_a_prefix_is_refused() {
+    for prefix in ["suite:*", "suite*", "*", "suite:{id}"] {
+        let error = build(&[(prefix, NONE)]).expect_err(prefix);
+        assert!(matches!(error, LockError::InvalidName { option: "options_for", .. }), "{error}");
+        assert!(error.to_string().contains("literal prefix"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn prefix_that_ends_in_a_colon_is_taken_literally() {
+    for (prefix, key) in [("suite:{eu}:", "suite:{eu}:1"), ("a*:", "a*:1"), ("{eu}:a", "{eu}:a:1")]
+    {
+        let locks = build(&[(prefix, NONE.expire(hours(2)))]).expect(prefix);
+
+        let _guard = locks.lock(key).await.expect("it is free");
+        let holder = locks.holder(key).await.expect("no failure").expect("held");
+        assert!(holder.remaining > Some(hours(1)), "{prefix}");
+    }
 }
 
 const HOLDS: LockOptions = NONE.hold_at_least(hours(1));

@@ -123,7 +123,10 @@ async fn eviction_is_reported_once() {
     let server = cache().start();
 
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
-    assert_eq!(warnings(&log, "eviction").len(), 1);
+    let [warning] = &warnings(&log, "eviction")[..] else { panic!("there is one warning") };
+    for victim in ["`hold_at_least`", "tickets", "recorded values"] {
+        assert!(warning.message().contains(victim), "{}", warning.message());
+    }
 
     server.restart(Data::Keep);
     release(locks.lock("job").await.expect("it reconnects")).await;

@@ -132,7 +132,7 @@ async fn limit_is_at_least_the_number_of_permits(store: TestStore) {
     assert!(permits.iter().all(Result::is_ok), "{permits:?}");
 }
 
-#[cache_lock(prefix = "room", skip_if_locked, timeout = "1m", options = options)]
+#[cache_lock(prefix = "room", key = "", skip_if_locked, timeout = "1m", options = options)]
 async fn job(options: LockOptions) -> Result<Option<()>, LockError> {
     Ok(Some(()))
 }

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use super::sweep::{Fleet, fail_each_request};
 use crate::common::simulated::ms;
 
-#[cache_lock(prefix = "report", skip_if_locked, hold_at_least = "10m", with = locks)]
+#[cache_lock(prefix = "report", key = "", skip_if_locked, hold_at_least = "10m", with = locks)]
 async fn report(locks: &LockManager, runs: &Cell<u32>) -> Result<Option<()>, LockError> {
     runs.set(runs.get() + 1);
     sleep(ms(500)).await;

@@ -83,7 +83,7 @@ async fn run_that_a_deploy_interrupts_is_repeated() {
     }
 }
 
-#[cache_lock(prefix = "import", skip_if_locked)]
+#[cache_lock(prefix = "import", key = "", skip_if_locked)]
 async fn import_alone(runs: &AtomicU64) -> Result<Option<u64>, LockError> {
     Ok(Some(runs.fetch_add(1, SeqCst) + 1))
 }

@@ -143,16 +143,21 @@ async fn encoded_login_in_the_place_of_a_host_is_refused() {
 
 #[cfg(feature = "tls")]
 #[test]
-fn tls_settings_without_tls_get_a_warning() {
-    let log = Log::record();
+fn tls_settings_without_tls_are_refused() {
     let server = RedisServer::builder().tls().start();
     let config = cache_lock::TlsConfig::new().root_certificate_file(server.ca_certificate());
-    let this_thread = std::thread::current().id();
-    let is_warning =
-        |record: &Record| record.thread == this_thread && record.message().contains("clear text");
+    let connect = |url: &str| LockManager::builder().tls(config.clone()).connect_lazy(url);
 
-    for (url, warnings) in [(server.tls_url(), 0), (server.url(), 1)] {
-        LockManager::builder().tls(config.clone()).connect_lazy(&url).expect("the URL is valid");
-        assert_eq!(log.matching(is_warning).len(), warnings, "{url}");
+    connect(&server.tls_url()).expect("the URL has TLS");
+
+    for url in [
+        "redis://:hunter2@127.0.0.1:1",
+        "redis-cluster://:hunter2@127.0.0.1:1",
+        "redis-quorum://:hunter2@127.0.0.1:1?node=127.0.0.1:2",
+        "redis-sentinel://:hunter2@127.0.0.1:1?sentinelServiceName=main",
+    ] {
+        let error = connect(url).expect_err(url);
+        assert_error_secret(&error);
+        assert!(error.to_string().contains("clear text; start it with `rediss`"), "{error}");
     }
 }

@@ -156,14 +156,30 @@ async fn client_of_redis_rs_supplies_the_address_the_password_and_the_database()
 }
 
 #[tokio::test]
-async fn sharded_server_of_a_quorum_gets_a_warning() {
-    let log = Log::record();
+async fn sharded_server_of_a_quorum_is_refused() {
     let servers = [(); 2].map(|()| RedisServer::start());
     let [first, second] = servers.each_ref().map(|server| server.url_through(server.port()));
-
     let builder = LockManager::builder().restart_wait(std::time::Duration::ZERO);
-    let quoted = format!("\"{first}?sharded=true\"");
-    builder.connect_quorum([quoted, second]).await.expect("they run");
+    let urls = |sharded| [format!("\"{first}?sharded={sharded}\""), second.clone()];
 
-    assert_eq!(servers.map(|server| log.count(server.port(), "`sharded`")), [1, 0]);
+    let error = builder.clone().connect_quorum(urls(true)).await.expect_err("it has a proxy");
+    assert!(error.to_string().contains("remove `sharded`"), "{error}");
+
+    builder.connect_quorum(urls(false)).await.expect("they run");
+}
+
+#[tokio::test]
+async fn parameter_that_would_move_the_locks_is_refused() {
+    for (query, remedy) in [
+        ("namespace=hunter2", "`LockManagerBuilder::namespace`"),
+        ("Namespace=hunter2", "`LockManagerBuilder::namespace`"),
+        ("node=hunter2&node=c", "`redis-quorum://`"),
+    ] {
+        for url in ["redis://127.0.0.1:1", "unix:///nowhere"] {
+            let error = refusal(&format!("{url}?{query}")).await;
+            for part in [remedy, "stop the old processes first", "only remove the parameter"] {
+                assert!(error.contains(part), "{error}");
+            }
+        }
+    }
 }

@@ -198,7 +198,7 @@ async fn set_defers_only_the_lock_of_the_inner_body(store: TestStore) {
         body.await
     }
 
-    #[cache_lock(prefix = "seat", keys = [1u8, 2], with = locks, options = PATIENT)]
+    #[cache_lock(prefix = "seat", keys = [1u8, 2], with = locks, options = PATIENT, allow(lazy_return))]
     async fn both(locks: &LockManager, body: Boxed) -> Outcome<Boxed> {
         started(one(locks.clone(), 1, body)).await
     }

@@ -83,6 +83,8 @@ pub(super) enum Problem {
     Persistence,
     /// A machine crash loses the locks of the last half minute
     Fsync,
+    /// A machine crash during a snapshot or a rewrite loses the locks of the last half minute
+    FsyncRewrite,
     /// An isolated primary keeps granting locks
     MinReplicas,
     /// A replica is behind
@@ -201,7 +203,7 @@ impl Problem {
             ),
             Self::NoExpiry => (
                 Error,
-                "Inspect each lock with `cache-lock show`. If nothing holds it, run `cache-lock release --force`.",
+                "Inspect each lock with `cache-lock show`. If nothing holds it, run `cache-lock release --force`, or for the lock of another library, `redis-cli DEL`.",
             ),
             Self::SentinelQuorum => {
                 (Error, "Bring the missing sentinels back: without a quorum there is no failover.")
@@ -236,6 +238,10 @@ impl Problem {
             Self::Fsync => (
                 Warning,
                 "Run `CONFIG SET appendfsync everysec`. A slow disk can then delay the writes of all clients.",
+            ),
+            Self::FsyncRewrite => (
+                Warning,
+                "Run `CONFIG SET no-appendfsync-on-rewrite no`. A snapshot or a rewrite can then delay the writes of all clients.",
             ),
             Self::MinReplicas => (
                 Warning,

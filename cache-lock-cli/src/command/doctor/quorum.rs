@@ -77,7 +77,12 @@ fn check_restart_wait(restart_wait: Duration, report: &mut Report) {
         );
     } else {
         // The wait makes up for lost data.
-        report.ignore(&[Problem::Persistence, Problem::Fsync, Problem::FsyncDelay]);
+        report.ignore(&[
+            Problem::Persistence,
+            Problem::Fsync,
+            Problem::FsyncRewrite,
+            Problem::FsyncDelay,
+        ]);
     }
 }
 

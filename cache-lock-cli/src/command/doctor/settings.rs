@@ -55,6 +55,13 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
         _ => {}
     }
 
+    if appends
+        && setting(server, "no-appendfsync-on-rewrite", report).await?.as_deref() == Some("yes")
+    {
+        let fact = "a machine crash during a snapshot or a rewrite loses the locks acquired in the last half minute, whatever `appendfsync` is (`no-appendfsync-on-rewrite yes`)";
+        report.find(Problem::FsyncRewrite, fact);
+    }
+
     // All versions accept this name.
     let limit = setting(server, "lua-time-limit", report)
         .await?

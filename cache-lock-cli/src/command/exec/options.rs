@@ -6,15 +6,15 @@ use cache_lock::LockOptions;
 use nix::unistd::Pid;
 
 use super::{channel::Setup, deadline::Timing, guard::Kind, terminal};
-use crate::{duration::duration, login::WithoutLogin};
+use crate::{duration::duration, error::Error, login::WithoutLogin};
 
 /// Runs a command while holding a lock, like flock(1) across machines
 ///
 /// The command starts once the lock is acquired, and the lock is released when the command exits.
 /// CACHE_LOCK_KEY contains the key. CACHE_LOCK_TOKEN contains a fencing token, which increases with
 /// each holder, so that a database can reject the writes of a stale holder.
-/// CACHE_LOCK_OUTER_NAMESPACE contains the namespace. A nested cache-lock does not use it, but
-/// warns if its own namespace differs and does not come from --namespace.
+/// CACHE_LOCK_OUTER_NAMESPACE contains the namespace. A nested exec does not inherit it, and needs
+/// a --namespace of its own, which may be empty.
 ///
 /// Job control and all signals except KILL, STOP, PIPE and CHLD are forwarded to the command's
 /// process group, including WINCH, ALRM and the real-time signals. TERM, INT, HUP and QUIT reach
@@ -66,14 +66,18 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     expire: Option<Duration>,
     /// Holds the lock for at least this long, even if the command exits sooner. Use it for cron
-    /// jobs on machines whose clocks differ. It does not apply to a command that fails after
-    /// Ctrl-C, or after this program has received TERM, INT, HUP or QUIT
+    /// jobs on machines whose clocks differ. It needs -n or -w, and does not apply to a command that
+    /// fails after Ctrl-C, or after this program has received TERM, INT, HUP or QUIT
     #[arg(long, value_name = "TIME", default_value = "0s", hide_default_value = true, value_parser = duration)]
     pub(super) hold_at_least: Duration,
     /// Acquires the lock without a fencing token, and unsets CACHE_LOCK_TOKEN. Use it on servers
     /// whose scripts may not call TIME, such as ElastiCache Serverless
     #[arg(long)]
     no_token: bool,
+    /// Accepts a server that evicts held locks when it is full, so that two commands may run at the
+    /// same time
+    #[arg(long)]
+    pub(super) allow_eviction: bool,
     /// What happens to the command if the lock is lost
     #[arg(long, value_name = "ACTION", default_value = "kill")]
     on_lost: OnLost,
@@ -88,6 +92,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    pub(super) fn check(&self) -> Result<(), Error> {
+        let has_limit = self.nonblock || self.wait.is_some();
+        if self.hold_at_least.is_zero() || has_limit { Ok(()) } else { Err(Error::UnlimitedWait) }
+    }
+
     pub(crate) fn waits(&self) -> bool {
         !self.nonblock && self.wait != Some(Duration::ZERO)
     }
@@ -146,7 +155,7 @@ const DEFAULT_EXPIRE: Duration = Duration::from_secs(30);
 const EXIT_CODES: &str = "\
 Exit codes:
   the command's exit code, or 128 + N if signal N terminated it
-  64   the command line is wrong
+  64   the command line is wrong, or the server evicts held locks
   69   the server cannot be reached, or refuses the lock, or the key holds other data
   71   a signal handler or the watchdog could not be set up
   75   the lock is held

@@ -96,6 +96,7 @@ fn settings_are_cured() {
     for (problem, builder) in [
         ("persistence", sound().config("appendonly", "no")),
         ("fsync", sound().config("appendfsync", "no")),
+        ("fsync-rewrite", sound().config("no-appendfsync-on-rewrite", "yes")),
         ("fsync-delay", sound().config("appendfsync", "everysec")),
         ("busy-reply", sound().config("lua-time-limit", "0")),
         ("eviction", sound().config("maxmemory-policy", "volatile-lru")),

@@ -10,7 +10,6 @@ use super::{lookups::Lookups, settings::RedisSettings};
 use crate::{
     redis::wire::cluster::Announced,
     types::error::{BackendError, BackendErrorKind},
-    util::{log, warning},
 };
 
 #[derive(Clone)]
@@ -62,12 +61,9 @@ impl Address {
         }
 
         if settings.has_tls() && matches!(address.info.addr(), ConnectionAddr::Tcp(..)) {
-            log::warn!(
-                warning = warning::SUSPICIOUS_INPUT,
-                server = &*address.name(),
-                "the TLS settings are ignored, so all traffic and any password are sent in clear text; \
-                 start the URL with `rediss`"
-            );
+            let message = "there are TLS settings, but the URL would send all traffic and any password in \
+                           clear text; start it with `rediss`, or remove the TLS settings";
+            return Err(BackendError::new(BackendErrorKind::Configuration, message));
         }
 
         Ok(address)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::credentials::CredentialsProvider;
 #[cfg(feature = "tls-no-provider")]
 use super::tls_config::TlsConfig;
+use crate::types::namespace::Namespace;
 
 /// The kernel ends a connection on which nothing was acknowledged for this many attempts. What the
 /// server did acknowledge, it executes in order or not at all. So no request can be in flight for
@@ -36,6 +37,10 @@ pub(crate) struct RedisSettings {
     pub(crate) fence_lifetime: Duration,
     /// For a quorum. `None` leaves it to the URL.
     pub(crate) restart_wait: Option<Duration>,
+    /// `connect` accepts a server that may evict held locks.
+    pub(crate) allows_eviction: bool,
+    /// It precedes each key that reaches the store, and the log leaves it out.
+    pub(crate) namespace: Namespace,
 }
 
 impl RedisSettings {
@@ -71,6 +76,8 @@ impl Default for RedisSettings {
             tls: None,
             replicas: 0,
             restart_wait: None,
+            allows_eviction: false,
+            namespace: Namespace::default(),
             // A longer lifetime takes more of the server's memory, and a shorter one tolerates a
             // smaller step back of its clock.
             fence_lifetime: Duration::from_secs(24 * 3600),

@@ -13,7 +13,7 @@ use crate::{
     protocol::messages::{ReleaseOutcome, ReleaseRequest},
     redis::node::link::{Link, Order, Proof},
     store::Release,
-    types::{error::BackendError, key::LockKey},
+    types::{error::BackendError, key::LockKey, namespace::Namespace},
     util::{clock::Instant, log, mutex::Mutex, throttle::Kind, warning},
 };
 
@@ -60,6 +60,7 @@ impl Quorum {
         };
         let ending = Arc::new(Ending {
             key: key.clone(),
+            namespace: self.settings.namespace.clone(),
             // There is no waiting list to yield to.
             request: ReleaseRequest { yields: false, ..request.clone() },
             servers: self.members.len(),
@@ -85,6 +86,7 @@ impl Quorum {
 /// What the releases of one token share.
 struct Ending {
     key: LockKey,
+    namespace: Namespace,
     request: ReleaseRequest,
     servers: usize,
     majority: usize,
@@ -220,9 +222,10 @@ impl Ending {
 
             let error = no_majority(cause.kind(), self.servers, &cause.to_string());
             let kind = Kind::named(warning::NOT_RELEASED, "failed releases");
-            if self.driver.warnings().admit(kind, &self.key) {
+            let key = self.namespace.shown(&self.key);
+            if self.driver.warnings().admit(kind, &key) {
                 log::warn!(
-                    warning = warning::NOT_RELEASED, key = %self.key, %error,
+                    warning = warning::NOT_RELEASED, %key, %error,
                     "lock not released yet; trying again"
                 );
             }

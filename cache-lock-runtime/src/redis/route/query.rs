@@ -6,6 +6,7 @@
 //! values. Only the scheme enables TLS, and only the path selects a database on a host.
 
 use redis::{ConnectionAddr, ConnectionInfo};
+use url::Url;
 
 /// The names by which other clients select a database, as [`normalized`] writes them.
 const DATABASE: [&str; 9] = [
@@ -24,11 +25,14 @@ const OFF: [&str; 7] = ["false", "0", "no", "none", "off", "disable", "disabled"
 /// Parts of names whose values are secrets.
 const SECRET: [&str; 5] = ["pass", "pw", "auth", "token", "secret"];
 
+/// The parameter that does the same as the builder's method of this name.
+pub(super) const ALLOW_EVICTION: &str = "allow_eviction";
+
 pub(super) struct Query(Vec<(String, String)>);
 
 impl Query {
     pub(super) fn of(url: &str) -> Self {
-        let pairs = redis::parse_redis_url(url).map(|url| url.query_pairs().into_owned().collect());
+        let pairs = Url::parse(url).map(|url| url.query_pairs().into_owned().collect());
         Self(pairs.unwrap_or_default())
     }
 
@@ -40,11 +44,32 @@ impl Query {
         self.pairs().filter(|(name, _)| *name == wanted).last().map(|(_, value)| value)
     }
 
-    /// The value of `sharded`, or why it is invalid.
-    pub(super) fn sharded(&self) -> Result<Option<bool>, String> {
+    /// The value of a boolean parameter, or why it is invalid.
+    pub(super) fn flag(&self, name: &str) -> Result<Option<bool>, String> {
         let read = |value: &str| value.to_ascii_lowercase().parse();
-        let invalid = |_| "write `sharded=true` or `sharded=false`".to_owned();
-        self.get("sharded").map(read).transpose().map_err(invalid)
+        let invalid = |_| format!("write `{name}=true` or `{name}=false`");
+        self.get(name).map(read).transpose().map_err(invalid)
+    }
+
+    /// Refuses a parameter that the URL of one server cannot honour. If it were ignored, the process
+    /// would lock elsewhere than its user expects.
+    pub(super) fn check_plain(&self) -> Result<(), String> {
+        for (name, _) in self.pairs() {
+            let remedy = match &*normalized(name) {
+                "node" => {
+                    "`node` has no effect in the URL of one server; for several servers, write `redis-quorum://` or `redis-cluster://`"
+                }
+                "namespace" => {
+                    "a URL cannot set the namespace; use `LockManagerBuilder::namespace`, or `--namespace` for the command"
+                }
+                _ => continue,
+            };
+            return Err(format!(
+                "{remedy}. That moves the locks, so stop the old processes first. To keep the present locks, only remove the parameter"
+            ));
+        }
+
+        Ok(())
     }
 
     /// The names of the parameters that have no effect, for the log; `None` if there are none. A
@@ -56,7 +81,7 @@ impl Query {
         let mut names = Vec::new();
         let mut follows_secret = false;
         for (name, value) in self.pairs() {
-            let is_read = matches!(name, "protocol" | "sharded")
+            let is_read = matches!(name, "protocol" | "sharded" | ALLOW_EVICTION)
                 || (is_unix && matches!(name, "db" | "user" | "pass"));
             if !is_read {
                 let is_identifier =

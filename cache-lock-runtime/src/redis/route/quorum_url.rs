@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    query::Query,
+    query::{ALLOW_EVICTION, Query},
     url::{self, Parsed, QUORUM, SERVER_PORT},
     url_errors::{hidden_mistake, unreadable},
 };
@@ -13,7 +13,6 @@ use crate::{
         duration::parse_duration,
         error::{BackendError, BackendErrorKind},
     },
-    util::{log, warning},
 };
 
 /// No lease may be longer than this, so it equals the default `expire`. With less, the default
@@ -80,11 +79,11 @@ impl QuorumServers {
                         ));
                     }
                 }
-                "protocol" => {}
+                "protocol" | ALLOW_EVICTION => {}
                 // The name may be part of a password, so the error does not show it.
                 _ => {
                     return Err(refused(
-                        "it has an unknown parameter; the parameters are `node`, `restart_wait` and `protocol`",
+                        "it has an unknown parameter; the parameters are `node`, `restart_wait`, `protocol` and `allow_eviction`",
                     ));
                 }
             }
@@ -156,13 +155,12 @@ fn address_of_one(url: &str, settings: &RedisSettings) -> Result<Address, Backen
         ));
     }
 
-    if query.sharded() == Ok(Some(true)) {
-        log::warn!(
-            warning = warning::SUSPICIOUS_INPUT,
-            server = &*endpoint.name,
-            "a quorum ignores `sharded`; name each server directly, without a sharding proxy"
-        );
+    if endpoint.sharded == Some(true) {
+        return Err(invalid(
+            "a quorum needs each server directly, and not a sharding proxy. If this is one server, remove `sharded`, which keeps the present locks. Otherwise stop the old processes before you change the servers",
+        ));
     }
+
     Ok(endpoint.address)
 }
 

@@ -40,6 +40,10 @@ impl SlotMap {
         Some(link)
     }
 
+    pub(super) fn links(&self) -> Vec<Arc<Link>> {
+        self.primaries.iter().flatten().map(|(_, link)| Arc::clone(link)).collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.owners.is_empty()
     }

@@ -4,6 +4,7 @@
 use redis::{ConnectionAddr, ConnectionInfo, ProtocolVersion};
 
 use super::{
+    query::{ALLOW_EVICTION, Query},
     quorum_url::QuorumServers,
     url::{self, Parsed},
 };
@@ -37,6 +38,20 @@ impl Target<'_> {
         }
 
         Ok(servers)
+    }
+
+    /// Whether a URL has `allow_eviction=true`.
+    pub(crate) fn allows_eviction(self) -> Result<bool, BackendError> {
+        let of_url = |url: &str| {
+            let flag = Query::of(&url::normalized(url)).flag(ALLOW_EVICTION);
+            Ok(flag.map_err(url::refused_url)? == Some(true))
+        };
+
+        match self {
+            Self::Url(url) => of_url(url),
+            Self::Quorum(urls) => urls.iter().try_fold(false, |any, url| Ok(any | of_url(url)?)),
+            Self::Info(_) => Ok(false),
+        }
     }
 
     fn servers(self, settings: &RedisSettings) -> Result<Servers, BackendError> {

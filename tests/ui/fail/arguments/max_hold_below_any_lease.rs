@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "job", max_hold = "50ms")]

@@ -1,5 +1,4 @@
-#![deny(deprecated)]
-
+#![allow(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "orders", key = "{id}", with = cache_lock::LockManager::in_memory())]

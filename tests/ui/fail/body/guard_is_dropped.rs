@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 #![allow(dropping_references)]
 use cache_lock::{LockError, cache_lock};
 

@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 #![allow(unused)]
 use std::{
     pin::Pin,
@@ -46,7 +46,7 @@ fn borrowed_key(mut email: String) -> Pin<Box<dyn Future<Output = Result<u8, Loc
     Box::pin(async move { Ok(1) })
 }
 
-// This one has no warning.
+// This one compiles.
 #[cache_lock(prefix = "stock", key = "{name}")]
 fn clones(name: &str, shop: &(Arc<u8>, u8)) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
     let owned = String::from(name);

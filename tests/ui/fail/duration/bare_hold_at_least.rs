@@ -1,5 +1,4 @@
-#![deny(warnings)]
-
+#![allow(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "report", hold_at_least = 3600)]

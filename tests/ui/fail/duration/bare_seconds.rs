@@ -1,7 +1,7 @@
 #![deny(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
-#[cache_lock(prefix = "orders", timeout = 5, max_hold = 60)]
+#[cache_lock(prefix = "orders", timeout = 5)]
 async fn warns() -> Result<(), LockError> {
     Ok(())
 }

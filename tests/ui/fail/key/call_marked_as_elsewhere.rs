@@ -1,5 +1,4 @@
-#![deny(deprecated)]
-
+#![allow(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
 pub struct User;

@@ -1,4 +1,3 @@
-#![deny(deprecated)]
 #![allow(unused)]
 use std::pin::Pin;
 

@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 #![allow(unused)]
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,7 +16,23 @@ async fn extracted(Json(basket): Json<BTreeMap<u64, u32>>) -> Result<(), LockErr
     Ok(())
 }
 
-// The rest have no warning.
+type Lines = BTreeMap<u64, u32>;
+
+struct Order {
+    lines: HashMap<u64, u32>,
+}
+
+#[cache_lock(prefix = "item", keys = &order.lines)]
+async fn in_a_field(order: &Order) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "item", keys = lines.iter().filter(|(_, count)| **count > 0))]
+async fn behind_an_alias(lines: &Lines) -> Result<(), LockError> {
+    Ok(())
+}
+
+// The rest compile.
 
 #[cache_lock(prefix = "item", keys = basket.keys())]
 async fn items(basket: &HashMap<u64, u32>) -> Result<(), LockError> {

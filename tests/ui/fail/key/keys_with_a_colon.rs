@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 #![allow(unused_variables)]
 use cache_lock::{LockError, cache_lock};
 

@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 #![allow(unused)]
 use cache_lock::{LockError, LockKey, cache_lock};
 
@@ -20,7 +20,7 @@ async fn in_a_call(id: u64) -> Result<(), LockError> {
     Ok(())
 }
 
-// The rest have no warning.
+// The rest compile.
 
 #[cache_lock(prefix = "bank", keys = vec![format!("account-{from}")])]
 async fn formatted(from: u64) -> Result<(), LockError> {

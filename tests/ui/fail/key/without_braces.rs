@@ -1,11 +1,15 @@
-#![deny(deprecated)]
-
+#![allow(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "orders", key = "id")]
 async fn save(id: u64) -> Result<(), LockError> {
     let _ = id;
     Ok(())
+}
+
+#[cache_lock(prefix = "stock", key = "item:item_id")]
+async fn after_a_word(item_id: u64) -> Result<u64, LockError> {
+    Ok(item_id)
 }
 
 fn main() {}

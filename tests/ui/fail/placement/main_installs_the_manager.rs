@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 use cache_lock::{LockError, LockManager, cache_lock};
 
 #[cache_lock(prefix = "orders")]

@@ -1,4 +1,4 @@
-#![deny(deprecated)]
+#![allow(deprecated)]
 #![allow(unused)]
 use std::pin::Pin;
 
@@ -20,7 +20,7 @@ fn wraps() -> Result<Reply, LockError> {
     Ok(boxes())
 }
 
-// This one has no warning.
+// This one compiles.
 #[cache_lock(prefix = "stock", on_lost = "finish")]
 fn blocks(runtime: &tokio::runtime::Runtime) -> Result<u8, LockError> {
     Ok(runtime.block_on(Box::pin(async { 1 })))

@@ -30,7 +30,7 @@ fn refuse(error: LockError) -> Result<String, String> {
     Err(error.to_string())
 }
 
-#[cache_lock(prefix = PREFIX, timeout = WAIT, expire = 1_000, bind = lock, renew = false, release = "wait",)]
+#[cache_lock(prefix = PREFIX, timeout = WAIT, expire = "1000ms", bind = lock, renew = false, release = "wait",)]
 async fn constants() -> Result<String, LockError> {
     Ok(lock.key().to_string())
 }

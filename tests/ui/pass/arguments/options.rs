@@ -21,7 +21,7 @@ impl Reports {
     }
 }
 
-#[cache_lock(prefix = "report", options = options, skip_if_locked, hold_at_least = "1ms")]
+#[cache_lock(prefix = "report", key = "", options = options, skip_if_locked, hold_at_least = "1ms")]
 async fn passed(options: LockOptions) -> Result<Option<u8>, LockError> {
     Ok(Some(3))
 }

@@ -119,6 +119,42 @@ async fn computed(name: &str) -> Key {
     Ok(lock.key().to_string())
 }
 
+struct Invoice(u64);
+
+impl Invoice {
+    fn number(&self) -> u64 {
+        self.0
+    }
+}
+
+/// Its method matches `&&Invoice` before the type's own method does.
+trait Numbered {
+    fn number(&self) -> String;
+}
+
+impl Numbered for &Invoice {
+    fn number(&self) -> String {
+        format!("invoice-{}", self.0)
+    }
+}
+
+#[cache_lock(prefix = "invoice", key = "{invoice.number()}", bind = lock)]
+async fn borrowed(invoice: &Invoice) -> Key {
+    assert_eq!(lock.key().as_str(), format!("invoice:{}", invoice.number()));
+    Ok(lock.key().to_string())
+}
+
+#[cache_lock(prefix = "invoice", bind = lock)]
+async fn marked(#[lock_key(number())] invoice: &Invoice) -> Key {
+    Ok(lock.key().to_string())
+}
+
+/// The upgrade step that keeps a key of the trait's method.
+#[cache_lock(exact_key = LockKey::new("invoice").part(Numbered::number(&invoice)), bind = lock)]
+async fn by_the_trait(invoice: &Invoice) -> Key {
+    Ok(lock.key().to_string())
+}
+
 fn is_send<F: Send>(future: F) -> F {
     future
 }
@@ -128,6 +164,10 @@ async fn check(locks: LockManager) {
     assert_eq!(book(request).await.unwrap(), "event:shop%3A17");
     assert_eq!(computed("shop_17").await.unwrap(), "event:shop%3A17");
     assert_eq!(sign_up(" Ann-B@X ", &mut vec![7]).await.unwrap(), "user:ann%2Db@x-1");
+
+    assert_eq!(borrowed(&Invoice(7)).await.unwrap(), "invoice:7");
+    assert_eq!(marked(&Invoice(7)).await.unwrap(), "invoice:7");
+    assert_eq!(by_the_trait(&Invoice(7)).await.unwrap(), "invoice:invoice-7");
 
     let order = Arc::new(Order::default());
     assert_eq!(is_send(order.transfer()).await.unwrap(), "owner:0:a%3A0");

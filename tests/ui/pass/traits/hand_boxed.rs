@@ -18,7 +18,7 @@ fn alias(depth: u32) -> BoxFuture<'static, Result<String, LockError>> {
 
 // Of an async block, which the body becomes, clippy asks whether a future is meant as its value.
 #[allow(clippy::async_yields_async)]
-#[cache_lock(prefix = "deferred", or_else = never)]
+#[cache_lock(prefix = "deferred", or_else = never, allow(lazy_return))]
 async fn deferred() -> BoxFuture<'static, u8> {
     Box::pin(async move { 1 })
 }

@@ -89,7 +89,8 @@ impl LockManagerBuilder {
 
     /// Builds a manager that connects on its first acquisition.
     ///
-    /// Use it in programs that may start before their server.
+    /// Use it in programs that may start before their server. Unlike `connect`, it only warns of a
+    /// server that [evicts held locks](Self::allow_eviction).
     ///
     /// # Errors
     /// [`LockError::Connect`] if the URL is invalid, [`LockError::InvalidOption`] if a setting is
@@ -100,19 +101,37 @@ impl LockManagerBuilder {
 
     async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
         let give_up = Instant::now() + self.redis.connect_timeout;
+        let attempt = self.attempt_timeout;
+        let allows_eviction = self.allows_eviction(target)?;
         let core = Arc::new(self.build_on_redis(target)?);
 
         let error = |error| LockError::connect(&core.backend.name, error);
         core.start().map_err(error)?;
         if let Some(servers) = &core.servers {
             servers.check(give_up).await.map_err(error)?;
+            if !allows_eviction {
+                // A silent node of a cluster must not hold up the start for long.
+                let give_up = give_up.min(Instant::now() + attempt);
+                servers.check_eviction(give_up).await.map_err(error)?;
+            }
         }
 
         Ok(LockManager { core })
     }
 
+    fn allows_eviction(&self, target: Target<'_>) -> Result<bool, LockError> {
+        let in_url =
+            target.allows_eviction().map_err(|error| LockError::connect("Redis", error))?;
+        Ok(in_url || self.redis.allows_eviction)
+    }
+
     fn build_on_redis(mut self, target: Target<'_>) -> Result<Core, LockError> {
-        let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
+        let settings = RedisSettings {
+            attempt: self.attempt_timeout,
+            allows_eviction: self.allows_eviction(target)?,
+            namespace: self.namespace.clone(),
+            ..self.redis.clone()
+        };
         let servers =
             target.parse(&settings).map_err(|error| LockError::connect("Redis", error))?;
         if let Servers::Quorum(quorum) = &servers {

@@ -1,4 +1,4 @@
-//! Reads the reply of the probe's script: notes the user's rights, and warns of unsafe settings.
+//! Reads the user's rights from the reply of the probe's script.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,25 +11,6 @@ use crate::{
 };
 
 impl Capabilities {
-    pub(super) fn warn_of_eviction(&self, probed: &[Value], server: &str) {
-        let [_, _, _, Value::BulkString(policy)] = probed else { return };
-        let policy = &*String::from_utf8_lossy(policy);
-        if ["", "noeviction"].contains(&policy) {
-            return;
-        }
-
-        if self.eviction_warning.admit() {
-            log::warn!(
-                warning = warning::EVICTION,
-                server,
-                policy,
-                "when the server is full, it may evict held locks. If it is also a cache, stop all \
-                 processes, and then move the locks to another server. Otherwise set \
-                 `maxmemory-policy noeviction`, with which a full server refuses the writes of all clients"
-            );
-        }
-    }
-
     pub(super) fn note_rights(&self, refusals: &[Value], server: &str) {
         use Value::BulkString;
         let [BulkString(time), BulkString(count), BulkString(get), _] = refusals else {

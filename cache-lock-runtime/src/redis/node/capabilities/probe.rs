@@ -91,7 +91,7 @@ impl Capabilities {
         match probed {
             Ok(Value::Array(values)) => {
                 self.note_rights(&values, server);
-                self.warn_of_eviction(&values, server);
+                self.note_eviction(&values, server);
             }
             Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
             // Another error, such as BUSY, says nothing about rights.
@@ -118,7 +118,7 @@ impl Capabilities {
         };
 
         if let Ok(Value::Array(values)) = &reply {
-            self.warn_of_eviction(values, server);
+            self.note_eviction(values, server);
         }
         !reply.as_ref().is_err_and(is_over)
     }

@@ -1,0 +1,105 @@
+//! `connect` refuses a server that evicts held locks.
+
+use cache_lock::{BackendErrorKind, LockError, LockManager};
+use test_support::{Cluster, Data, RedisServer, quorum_url};
+
+use crate::common::store::release;
+
+fn set_policy(server: &RedisServer, policy: &str) {
+    server.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
+    server.cli(&["CONFIG", "SET", "maxmemory-policy", policy]);
+}
+
+/// Returns the text of the error, after it has followed each way out.
+async fn refusal(url: &str) -> String {
+    let error = LockManager::connect(url).await.expect_err(url);
+    let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
+
+    let separator = if url.contains('?') { '&' } else { '?' };
+    for locks in [
+        LockManager::builder().allow_eviction(true).connect(url).await,
+        LockManager::connect(&format!("{url}{separator}allow_eviction=true")).await,
+        LockManager::builder().connect_lazy(url),
+    ] {
+        release(locks.expect("it is allowed").lock("job").await.expect("it is free")).await;
+    }
+
+    error.to_string()
+}
+
+#[tokio::test]
+async fn policy_that_evicts_held_locks_is_refused() {
+    let server = RedisServer::start();
+
+    for policy in
+        ["allkeys-lfu", "volatile-lfu", "allkeys-random", "volatile-random", "volatile-ttl"]
+    {
+        set_policy(&server, policy);
+        let error = refusal(&server.url()).await;
+        assert!(error.contains(policy) && error.contains("`allow_eviction(true)`"), "{error}");
+    }
+
+    for value in ["false", "yes"] {
+        let url = format!("{}?allow_eviction={value}", server.url());
+        assert!(LockManager::connect(&url).await.is_err(), "{value}");
+    }
+}
+
+#[tokio::test]
+async fn other_policies_and_unlimited_memory_are_accepted() {
+    let server = RedisServer::start();
+
+    for policy in ["noeviction", "allkeys-lru", "volatile-lru"] {
+        set_policy(&server, policy);
+        LockManager::connect(&server.url()).await.expect(policy);
+    }
+
+    set_policy(&server, "allkeys-lfu");
+    server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
+    LockManager::connect(&server.url()).await.expect("it never evicts");
+}
+
+#[tokio::test]
+async fn user_who_cannot_read_the_policy_is_accepted() {
+    let server = RedisServer::builder().user("app", "word", "~* &* +@all -info").start();
+    set_policy(&server, "allkeys-lfu");
+
+    LockManager::connect(&server.url_of_user("app")).await.expect("it cannot know");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_manager_reconnects_to_an_evicting_server() {
+    let limited = RedisServer::builder().config("maxmemory", "100mb");
+    let server = limited.config("maxmemory-policy", "allkeys-lfu").start();
+    set_policy(&server, "noeviction");
+    let locks = LockManager::connect(&server.url()).await.expect("it does not evict yet");
+
+    server.restart(Data::Keep);
+
+    assert!(LockManager::connect(&server.url()).await.is_err());
+    release(locks.lock("job").await.expect("it reconnects")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_primary_of_a_cluster_is_checked() {
+    let cluster = Cluster::start();
+
+    for primary in cluster.primaries() {
+        set_policy(primary, "volatile-ttl");
+        for url in [cluster.url(), cluster.url_with_seeds()] {
+            let error = refusal(&url).await;
+            assert!(error.contains(&primary.port().to_string()), "{error}");
+        }
+        set_policy(primary, "noeviction");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_server_of_a_quorum_is_checked() {
+    let servers = [(); 3].map(|()| RedisServer::start());
+    set_policy(&servers[2], "allkeys-random");
+
+    let error = refusal(&quorum_url(servers.iter().map(RedisServer::port), "0")).await;
+    assert!(error.contains(&servers[2].port().to_string()), "{error}");
+}
