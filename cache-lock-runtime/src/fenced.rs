@@ -10,6 +10,8 @@ mod fence;
 #[cfg(feature = "mongodb")]
 mod filter;
 #[cfg(feature = "mongodb")]
+mod observed;
+#[cfg(feature = "mongodb")]
 mod outage;
 #[cfg(feature = "mongodb")]
 mod own_session;
@@ -23,8 +25,6 @@ mod shard_key;
 mod topology;
 #[cfg(feature = "mongodb")]
 mod transaction;
-#[cfg(feature = "mongodb")]
-mod transient;
 #[cfg(feature = "mongodb")]
 mod write_concern;
 #[cfg(feature = "mongodb")]

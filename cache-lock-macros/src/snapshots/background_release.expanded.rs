@@ -1,4 +1,8 @@
 async fn count(page: u64) -> Result<u64, Error> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<u64, Error>>().cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

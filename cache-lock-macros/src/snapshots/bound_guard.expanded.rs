@@ -1,4 +1,8 @@
 async fn sell(item_id: u64) -> Result<(), SaleError> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<(), SaleError>>().cache_lock_check();
+    }
     let lock_cannot_leave_the_body_but_its_token_can;
     let outcome = {
         let key = {

@@ -17,6 +17,10 @@ impl Store for Postgres {
         Self: 'async_trait,
     {
         Box::pin(async move {
+            {
+                use ::cache_lock::private::RefuseLazy as _;
+                ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
+            }
             if let ::core::option::Option::Some(__ret) = ::core::option::Option::None::<
                 Result<(), Error>,
             > {

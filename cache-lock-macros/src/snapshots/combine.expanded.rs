@@ -3,6 +3,10 @@ async fn sell(
     item: String,
     buyers: Vec<Buyer>,
 ) -> Result<Vec<bool>, Error> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<Vec<bool>, Error>>().cache_lock_check();
+    }
     let key = {
         let mut key = ::cache_lock::private::KeyBuilder::new("stock");
         ::cache_lock::private::KeyBuilder::text(&mut key, ":");

@@ -1,4 +1,8 @@
 async fn check<T: Check>(id: &T) -> Result<(), Error> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

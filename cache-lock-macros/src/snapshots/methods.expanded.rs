@@ -1,5 +1,9 @@
 impl Shop {
     async fn take(&self, item: u64, amount: u32) -> Result<u32, Error> {
+        {
+            use ::cache_lock::private::RefuseLazy as _;
+            ::cache_lock::private::returns::<Result<u32, Error>>().cache_lock_check();
+        }
         let guard;
         let outcome = {
             let key = {
@@ -69,6 +73,10 @@ impl Shop {
         }
     }
     async fn close(self: Arc<Self>, _reason: String) -> Result<(), Error> {
+        {
+            use ::cache_lock::private::RefuseLazy as _;
+            ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
+        }
         let guard;
         let outcome = {
             let key = {

@@ -1,4 +1,8 @@
 async fn pay(id: u64) -> Result<i64, Error> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<i64, Error>>().cache_lock_check();
+    }
     let lock_cannot_leave_the_body_but_its_token_can;
     let outcome = {
         let key = {

@@ -1,4 +1,8 @@
 async fn pay(account: u64, amount: Money) -> Result<Receipt, PayError> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<Receipt, PayError>>().cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

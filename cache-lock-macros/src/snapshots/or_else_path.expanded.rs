@@ -1,4 +1,8 @@
 async fn nightly() {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<()>().cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

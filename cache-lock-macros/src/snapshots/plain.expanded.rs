@@ -4,6 +4,11 @@ pub async fn reserve(
     room_id: &str,
     student: Student,
 ) -> Result<Receipt, ReserveError> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<Receipt, ReserveError>>()
+            .cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

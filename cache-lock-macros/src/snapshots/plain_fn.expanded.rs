@@ -1,5 +1,8 @@
 fn append(path: &str, line: String) -> Result<(), Error> {
-    ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {
@@ -54,7 +57,10 @@ fn append(path: &str, line: String) -> Result<(), Error> {
     outcome
 }
 fn sell(item_id: u64, amount: u32) -> Result<(), SaleError> {
-    ::cache_lock::private::returns::<Result<(), SaleError>>().cache_lock_check();
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<(), SaleError>>().cache_lock_check();
+    }
     let lock_cannot_leave_the_body_but_its_token_can;
     let outcome = {
         let enabled: ::cache_lock::private::bool = amount > 0;

@@ -1,4 +1,8 @@
 async fn handle(id: u64) -> Result<(), Error> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

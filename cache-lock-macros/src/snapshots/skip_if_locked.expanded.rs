@@ -1,4 +1,9 @@
 async fn refresh(day: Date, shop: &Shop) -> Result<Option<Report>, Error> {
+    {
+        use ::cache_lock::private::RefuseLazy as _;
+        ::cache_lock::private::returns::<Result<Option<Report>, Error>>()
+            .cache_lock_check();
+    }
     let guard;
     let outcome = {
         let key = {

@@ -1,13 +1,6 @@
 //! Finds the equalities in a user's filter.
 
-use std::sync::Once;
-
-use mongodb::{
-    Collection,
-    bson::{Bson, Document, doc},
-};
-
-use crate::util::{log, warning};
+use mongodb::bson::{Bson, Document, doc};
 
 /// Returns the value that a filter requires of a field, at its top or inside `$and`.
 pub(super) fn required<'f>(filter: &'f Document, field: &str) -> Option<&'f Bson> {
@@ -47,36 +40,40 @@ fn is_literal(condition: &Bson) -> bool {
     }
 }
 
-/// Whether the filter has the form of a unique key. Any other may match another lock's document.
-pub(super) fn is_key(filter: &Document) -> bool {
-    !filter.is_empty() && has_only_equalities(filter)
-}
+/// The fields of a filter that has only equalities, apart from any conditions on `ignored`.
+pub(super) fn equal_fields<'f>(filter: &'f Document, ignored: &str) -> Option<Vec<&'f str>> {
+    let mut fields = Vec::new();
 
-fn has_only_equalities(filter: &Document) -> bool {
-    filter.iter().all(|(name, condition)| match (name.as_str(), condition) {
-        ("$and", Bson::Array(parts)) => {
-            parts.iter().filter_map(Bson::as_document).all(has_only_equalities)
+    for (name, condition) in filter {
+        match (name.as_str(), condition) {
+            ("$and", Bson::Array(parts)) => {
+                for part in parts {
+                    fields.extend(equal_fields(part.as_document()?, ignored)?);
+                }
+            }
+            (name, _) if name == "$comment" || name == ignored => {}
+            (name, _) if name.starts_with('$') || required_value(condition).is_none() => {
+                return None;
+            }
+            (name, _) => fields.push(name),
         }
-        ("$comment", _) => true,
-        _ => !name.starts_with('$') && required_value(condition).is_some(),
-    })
-}
-
-/// Warns once per process if a document is identified by more than equalities. The filter's values
-/// may be secret, so they are not logged.
-pub(super) fn warn_of_conditions<T: Send + Sync>(identity: &Document, collection: &Collection<T>) {
-    static WARNING: Once = Once::new();
-
-    if has_only_equalities(identity) {
-        return;
     }
 
-    WARNING.call_once(|| {
-        log::warn!(
-            warning = warning::SUSPICIOUS_INPUT,
-            collection = %collection.namespace(),
-            "the filter of a fenced write has a condition but no equality on `_id`, so a stale \
-             holder may find no document instead of getting `Stale`; add the document's `_id`"
-        );
-    });
+    fields.sort_unstable();
+    fields.dedup();
+    Some(fields)
+}
+
+/// Whether a filter names a field or an operator at any depth, also as a path in `$expr`.
+pub(super) fn mentions(filter: &Document, name: &str) -> bool {
+    filter.iter().any(|(key, value)| key == name || value_mentions(value, name))
+}
+
+fn value_mentions(value: &Bson, name: &str) -> bool {
+    match value {
+        Bson::Document(inner) => mentions(inner, name),
+        Bson::Array(values) => values.iter().any(|value| value_mentions(value, name)),
+        Bson::String(path) => path.strip_prefix('$') == Some(name),
+        _ => false,
+    }
 }

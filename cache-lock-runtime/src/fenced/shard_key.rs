@@ -1,10 +1,10 @@
 //! The filters by which our own requests find a document and its shard.
 //!
 //! A write that matches nothing may be stale, since a newer holder may have changed any field of
-//! its document. Only the `_id` and the shard key still find that document.
+//! its document. Only a unique key and the shard key still find that document.
 
 use mongodb::{
-    bson::{Bson, Document, doc},
+    bson::{Bson, Document},
     error::{Error, ErrorKind, WriteFailure},
 };
 
@@ -17,9 +17,17 @@ const SHARD_KEY_NOT_FOUND: i32 = 61;
 pub(super) struct ShardKey<'a>(pub(super) &'a [&'a str]);
 
 impl ShardKey<'_> {
-    /// Keeps only a filter's equalities on `_id` and the shard key, if it requires an `_id`.
-    pub(super) fn identity_in(self, filter: &Document) -> Option<Document> {
-        let mut identity = doc! { "_id": filter::equal_to(filter::required(filter, "_id")?) };
+    /// Keeps only a filter's equalities on a unique key and the shard key, if it requires a value for
+    /// each field of that key.
+    pub(super) fn identity_in(self, filter: &Document, key: &[&str]) -> Option<Document> {
+        if key.is_empty() {
+            return None;
+        }
+
+        let mut identity = Document::new();
+        for &field in key {
+            identity.insert(field, filter::equal_to(filter::required(filter, field)?));
+        }
 
         for &field in self.0 {
             if let Some(value) = filter::required(filter, field) {

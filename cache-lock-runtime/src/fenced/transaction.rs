@@ -3,6 +3,7 @@
 mod abort;
 mod attempts;
 mod cleanup;
+mod explained;
 mod load_balanced;
 
 use mongodb::{
@@ -13,11 +14,8 @@ use mongodb::{
 
 pub use self::abort::Abort;
 use self::{abort::Cause, attempts::Attempts, cleanup::SessionGuard};
-use super::transient;
-use crate::{
-    api::guard::LockGuard,
-    util::{log, throttle::Kind},
-};
+use super::observed::{self, Observed};
+use crate::api::guard::LockGuard;
 
 impl LockGuard {
     /// Runs `body` in a MongoDB transaction, and commits it with the write concern `majority`.
@@ -53,6 +51,9 @@ impl LockGuard {
     /// # Errors
     /// The body's error, which aborts the transaction; see [`Abort`]. Any error of the driver is
     /// converted to `E`. If a commit fails, the transaction may have taken effect.
+    ///
+    /// A transaction without a fenced write is not committed once the lock is known to be lost. The
+    /// call then fails with `NoSuchTransaction`.
     ///
     /// Any failed operation aborts the transaction, even if the body ignores its error, such as a
     /// duplicate key. After five such attempts in a row, the call fails with `NoSuchTransaction`.
@@ -94,30 +95,12 @@ impl LockGuard {
 
                 // The box keeps `watch` from storing a large body several times.
                 let running = Box::pin(body.clone().start(session));
-                let (result, had_transient_error) = transient::watch(running).await;
+                let (result, observed) = observed::watch(running).await;
 
                 // Some drivers reveal a load balancer only after the first request.
                 load_balanced::report_limits(session);
 
-                match result {
-                    Ok(value) => {
-                        attempts.before_commit();
-                        Ok(Ok(value))
-                    }
-                    Err(Abort(Cause::Transient(error))) => {
-                        attempts.after_transient_error(&error);
-                        Err(error)
-                    }
-                    Err(Abort(Cause::Final(error))) => {
-                        if had_transient_error {
-                            warn_of_hidden_error(lock);
-                        }
-
-                        // It fails only if the body has ended the transaction itself.
-                        let _ = session.abort_transaction().await;
-                        Ok(Err(error))
-                    }
-                }
+                end_attempt(result, observed, session, attempts, lock).await
             })
         });
 
@@ -127,18 +110,42 @@ impl LockGuard {
     }
 }
 
-fn warn_of_hidden_error(lock: &LockGuard) {
-    let key = lock.key();
-    if !lock.manager().driver.warnings().admit(Kind::new("transactions that hid an error"), key) {
-        return;
-    }
+/// Returns what the driver's `and_run` takes. It retries an outer error that is transient, and
+/// commits an open transaction after `Ok`.
+async fn end_attempt<T, E>(
+    result: Result<T, Abort<E>>,
+    observed: Observed,
+    session: &mut ClientSession,
+    attempts: &mut Attempts,
+    lock: &LockGuard,
+) -> Result<Result<T, E>, Error> {
+    match result {
+        Err(_) if observed.is_standalone => Err(explained::standalone()),
+        // Nothing else would stop this commit after a newer holder's.
+        Ok(_) if !observed.has_fenced_write && lock.is_lost() => {
+            Err(explained::lost_without_fence(lock))
+        }
+        Ok(value) => {
+            attempts.before_commit();
+            Ok(Ok(value))
+        }
+        Err(Abort(Cause::Transient(error))) => {
+            attempts.after_transient_error(&error);
+            if attempts.is_lasting_conflict(&error) {
+                explained::warn_of_lasting_conflict(lock);
+            }
+            Err(error)
+        }
+        Err(Abort(Cause::Final(error))) => {
+            if observed.has_transient_error {
+                explained::warn_of_hidden_error(lock);
+            }
 
-    log::warn!(
-        %key,
-        "a MongoDB transaction was not retried, because its body hid a transient error in another \
-         type; apply `?` directly to the driver's error or the `FenceError`, and add context \
-         outside `lock.transaction`"
-    );
+            // It fails only if the body has ended the transaction itself.
+            let _ = session.abort_transaction().await;
+            Ok(Err(error))
+        }
+    }
 }
 
 /// An async closure whose future is `Send`, which a bound on `AsyncFnOnce` cannot express.

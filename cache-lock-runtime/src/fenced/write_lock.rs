@@ -52,16 +52,16 @@ pub(super) async fn is_open(session: &mut ClientSession) -> Result<bool> {
     }
 }
 
-/// Returns the document of a filter if a newer holder has committed it, even after the snapshot of
+/// Returns the document of an identity if a newer holder has committed it, even after the snapshot of
 /// a transaction.
 pub(super) async fn find_newer(
     fence: Fence<'_>,
     documents: &Collection<Document>,
-    filter: &Document,
+    identity: &Document,
     topology: Topology,
 ) -> Result<Option<Document>> {
     // A read, since a write outside the transaction could wait for the transaction.
-    let find = documents.find_one(fence.if_stale(filter)).projection(fence.projection());
+    let find = documents.find_one(fence.if_stale(identity)).projection(fence.projection());
     let find = find.selection_criteria(ReadPreference::Primary.into());
     let find = find.read_concern(ReadConcern::local());
 

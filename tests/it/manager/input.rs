@@ -164,21 +164,10 @@ async fn fencing_token_comes_back_from_its_integer() {
 }
 
 #[test]
-fn options_for_explains_a_pattern_and_names_its_prefix() {
-    let log = Log::record();
+fn error_of_options_for_names_its_prefix() {
     let build = |prefix, options| {
         LockManager::builder().options_for(prefix, options).in_memory(MemoryStore::new())
     };
-    for (prefix, warnings) in
-        [("suite:*", 1), ("suite*", 1), ("suite:{id}", 1), ("{eu}:suite", 0), ("suite", 0)]
-    {
-        build(prefix, PATIENT).expect("it is only a warning");
-        let records = log.matching(|record| {
-            record.field("prefix") == prefix
-                && record.message().contains("`options_for(\"suite\", ..)`")
-        });
-        assert_eq!(records.len(), warnings, "{prefix}");
-    }
     let error =
         build("suite", LockOptions::new().expire(Duration::ZERO)).expect_err("it is too short");
     assert!(error.to_string().starts_with("`expire` of the prefix `suite` is"), "{error}");

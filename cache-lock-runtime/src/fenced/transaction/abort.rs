@@ -4,7 +4,7 @@ use std::{any::Any, error::Error as StdError, fmt::Display, iter};
 
 use mongodb::error::{Error, TRANSIENT_TRANSACTION_ERROR};
 
-use crate::fenced::{FenceError, transient};
+use crate::fenced::{FenceError, observed};
 
 /// An error that aborts the body of [`LockGuard::transaction`](crate::LockGuard::transaction).
 ///
@@ -40,7 +40,7 @@ impl<X: Display + 'static, E: From<X>> From<X> for Abort<E> {
                 Self(Cause::Transient(cause.clone()))
             }
             _ => {
-                transient::note_text(&error);
+                observed::note_text(&error);
                 Self::new(error.into())
             }
         }

@@ -26,6 +26,9 @@ pub enum StoreError {
     /// The fence has refused the write.
     #[error(transparent)]
     Fence(FenceError),
+    /// The document has been deleted since the holder claimed it.
+    #[error("the room or payment has been deleted")]
+    Deleted,
 }
 
 impl From<FenceError> for StoreError {

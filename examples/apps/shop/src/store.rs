@@ -155,8 +155,9 @@ impl LockedItem<'_> {
         self.session.end_write();
 
         let Some(Item { stock, outbox }) = found? else { return Ok(None) };
-        if outbox.is_some() {
-            self.empty_outbox(&[]).await?;
+        // Without expected orders, the write misses only if the item has been deleted.
+        if outbox.is_some() && !self.empty_outbox(&[]).await? {
+            return Ok(None);
         }
         Ok(Some(stock))
     }

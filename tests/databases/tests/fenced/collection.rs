@@ -104,12 +104,11 @@ async fn insert_distinguishes_taken_from_stale() {
         for lock in [&older, &newer] {
             assert!(!lock.fenced(&items).insert_one(&ITEM).await.expect("the holder is not stale"));
         }
-        let raised = newer.fenced(&items).update_one(doc! { "_id": ITEM.id }, doc! {}).await;
-        assert!(raised.expect("the holder is newer"));
         assert_stale(older.fenced(&items).insert_one(&ITEM).await, &older);
 
         // Deleting a document deletes its fence too, which is a documented limit.
-        assert!(newer.fenced(&items).delete_one(doc! {}).await.expect("the holder is newer"));
+        let deleted = newer.fenced(&items).delete_one(doc! { "_id": ITEM.id }).await;
+        assert!(deleted.expect("the holder is newer"));
         assert!(older.fenced(&items).insert_one(&ITEM).await.expect("the holder is not stale"));
     })
     .await;
@@ -232,7 +231,8 @@ async fn filter_may_use_the_fence_or_another_unique_field() {
 
         // The number is already taken by a document with another `_id`.
         let taken = older.fenced(&rooms).insert_one(&doc! { "_id": 2, "number": 42 }).await;
-        assert!(!taken.expect("no holder has written this `_id`"));
+        let error = taken.expect_err("the room is not stored");
+        assert!(error.to_string().contains("E11000"), "{error}");
     })
     .await;
 }

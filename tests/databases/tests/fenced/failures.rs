@@ -86,7 +86,7 @@ async fn only_hidden_conflicts_are_logged(uri: String) {
     let db = connect(&uri).await;
     let lock = hold("conflicting-item").await;
     let items = db.collection("items");
-    items.insert_one(doc! {}).await.expect("the item is new");
+    items.insert_one(doc! { "_id": 1 }).await.expect("the item is new");
 
     let mut rival = db.client().start_session().await.expect("the server replies");
     rival.start_transaction().await.expect("the server is a replica set");
@@ -102,7 +102,7 @@ async fn only_hidden_conflicts_are_logged(uri: String) {
     let lock = hold("conflicting-item").await;
 
     let replaced = lock.transaction::<_, Boxed>(&db, async |session| {
-        let deleted = lock.fenced(&items).session(session).delete_one(doc! {}).await;
+        let deleted = lock.fenced(&items).session(session).delete_one(doc! { "_id": 1 }).await;
         Ok(deleted.map_err(|_| "no sale")?)
     });
     assert!(replaced.await.is_err());
@@ -113,7 +113,7 @@ async fn only_hidden_conflicts_are_logged(uri: String) {
     let attempts = AtomicU32::new(0);
     let refused = lock.transaction::<(), Boxed>(&db, async |session| {
         if attempts.fetch_add(1, SeqCst) < 7 {
-            lock.fenced(&items).session(session).delete_one(doc! {}).await?;
+            lock.fenced(&items).session(session).delete_one(doc! { "_id": 1 }).await?;
         }
         Err(Abort::new("sold out".into()))
     });

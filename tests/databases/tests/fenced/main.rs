@@ -1,5 +1,6 @@
 //! Fenced writes to MongoDB, SQL and object stores.
 
+mod arbiter;
 mod balancer;
 mod cancelled;
 mod collection;
@@ -9,6 +10,7 @@ mod dropped;
 mod elections;
 mod failures;
 mod field_types;
+mod filters;
 mod log;
 mod methods;
 mod objects;
@@ -19,6 +21,7 @@ mod relay;
 mod replica_set;
 mod restricted;
 mod rollback;
+mod rules;
 mod sale_elections;
 mod sale_functions;
 mod sale_processes;

@@ -97,10 +97,9 @@ impl Trial {
             format!("seed {}, {}, token {token}: {write:?} on {before:?}", self.seed, self.path);
 
         replace_all(&self.bare, &before).await?;
-        let matches = self.bare.find_one(write.filter.clone()).await?.is_some();
         let bob = before.get(1);
         // An upsert without `_id` gives Bob another one.
-        let names_bob = write.has_id && bob.is_some_and(|bob| bob.get("_id") == Some(&BOB.into()));
+        let names_bob = bob.is_some_and(|bob| !write.has_id || bob.get("_id") == Some(&BOB.into()));
 
         let outcome = self.write_fenced(holder, write).await.unwrap_or_else(Outcome::of_error);
         let after = all(&self.fenced).await?;
@@ -109,19 +108,23 @@ impl Trial {
         if fence > Some(token) {
             assert_eq!(after, before, "{case}");
             assert!(!matches!(outcome, Outcome::Written | Outcome::Returned(_)), "{case}");
-            assert_eq!(outcome == Outcome::Stale, names_bob || matches, "{outcome:?}, {case}");
+            assert_eq!(outcome == Outcome::Stale, names_bob, "{outcome:?}, {case}");
             return Ok(outcome);
         }
 
         let expected = self.write_bare(token, write).await.unwrap_or_else(Outcome::of_error);
         assert_eq!(outcome, expected, "{case}");
 
-        // In a transaction, even a miss raises the fence of the document that it names.
-        let is_miss = outcome == Outcome::Missed && write.context == Context::Transaction;
+        // Even a miss raises the fence of the document that it names. So does the miss before a
+        // refused upsert, unless its transaction is aborted.
+        let is_refused_upsert = write.upsert
+            && write.context != Context::Transaction
+            && matches!(outcome, Outcome::Refused(_))
+            && self.bare.find_one(write.filter.clone()).await?.is_none();
+        let is_miss = outcome == Outcome::Missed || is_refused_upsert;
         if is_miss && names_bob && !lacks_element(&before[1], self.path) {
-            self.bare
-                .update_one(doc! { "_id": BOB }, doc! { "$set": { self.path: token } })
-                .await?;
+            let raise = doc! { "$set": { self.path: token } };
+            self.bare.update_one(doc! { "user": "bob" }, raise).await?;
         }
 
         let comparable = |all: Vec<_>| Vec::from_iter(all.into_iter().map(without_id));
@@ -130,7 +133,8 @@ impl Trial {
     }
 
     async fn write_fenced(&self, holder: &LockGuard, write: &Write) -> Written {
-        let fenced = holder.fenced(&self.fenced).field(self.path).upsert(write.upsert);
+        let fenced = holder.fenced(&self.fenced).field(self.path).unique_key(&["user"]);
+        let fenced = fenced.upsert(write.upsert);
         let filter = write.filter.clone();
         let update = write.update.clone();
 

@@ -40,7 +40,7 @@ impl Commands {
 pub(crate) struct ReplicaSet {
     pub(crate) client: Client,
     commands: Commands,
-    _server: MongoServer,
+    server: MongoServer,
 }
 
 impl ReplicaSet {
@@ -52,7 +52,11 @@ impl ReplicaSet {
         };
         let uri = format!("{}/?wtimeoutMS=77000", server.uri());
         let (client, commands) = Commands::record(&uri).await;
-        Some(Self { client, commands, _server: server })
+        Some(Self { client, commands, server })
+    }
+
+    pub(crate) fn uri(&self) -> &str {
+        self.server.uri()
     }
 
     pub(crate) async fn admin(&self, command: Document) -> Document {

@@ -146,6 +146,7 @@ async fn each_refresh_takes_two_requests() {
     let _locks =
         builder.connect(&cluster.nodes()[0].url_through(name.port())).await.expect("it runs");
     let others = || cluster.nodes()[1..].iter().map(|node| node.calls("hello")).sum::<u64>();
+    assert_eq!(others(), 2, "`connect` reads the eviction policy of each primary");
 
     let wait_for_refresh = async |number| {
         eventually("a refresh begins", || name.accepted() == number).await;
@@ -156,7 +157,7 @@ async fn each_refresh_takes_two_requests() {
 
     wait_for_refresh(3 + 5).await;
     assert_eq!(name.commands() - before, 2 * 5);
-    assert_eq!(others(), 0);
+    assert_eq!(others(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

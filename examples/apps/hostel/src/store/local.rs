@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cache_lock::{FenceError, LockGuard};
 
-use super::{Result, Store};
+use super::{Result, Store, StoreError};
 use crate::model::{Bed, Payment, PaymentState, Room, Student};
 
 #[derive(Debug, Default)]
@@ -119,9 +119,8 @@ impl Store for LocalStore {
 
     async fn add_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {
         self.request(|c| {
-            if let Some(room) = fenced(lock, c.rooms.get_mut(&number))?
-                && !room.occupants.iter().any(|occupant| occupant == student)
-            {
+            let room = fenced(lock, c.rooms.get_mut(&number))?.ok_or(StoreError::Deleted)?;
+            if !room.occupants.iter().any(|occupant| occupant == student) {
                 room.occupants.push(student.to_owned());
             }
             Ok(())
@@ -131,9 +130,8 @@ impl Store for LocalStore {
 
     async fn remove_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {
         self.request(|c| {
-            if let Some(room) = fenced(lock, c.rooms.get_mut(&number))? {
-                room.occupants.retain(|occupant| occupant != student);
-            }
+            let room = fenced(lock, c.rooms.get_mut(&number))?.ok_or(StoreError::Deleted)?;
+            room.occupants.retain(|occupant| occupant != student);
             Ok(())
         })
         .await?
@@ -168,10 +166,9 @@ impl Store for LocalStore {
         open: bool,
     ) -> Result<()> {
         self.request(|c| {
-            if let Some(payment) = fenced(lock, c.payments.get_mut(key))? {
-                payment.state = state;
-                payment.open = open;
-            }
+            let payment = fenced(lock, c.payments.get_mut(key))?.ok_or(StoreError::Deleted)?;
+            payment.state = state;
+            payment.open = open;
             Ok(())
         })
         .await?

@@ -8,7 +8,7 @@ use mongodb::{Collection, Database, IndexModel};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Result, Store};
+use super::{Result, Store, StoreError};
 use crate::model::{Bed, Payment, PaymentState, Room, Student};
 
 pub(crate) const DUPLICATE_KEY: i32 = 11000;
@@ -129,14 +129,12 @@ impl Store for MongoStore {
 
     async fn add_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {
         let add = doc! { "$addToSet": { "occupants": student } };
-        lock.fenced(&self.rooms).update_one(room_number(number), add).await?;
-        Ok(())
+        existing(lock.fenced(&self.rooms).update_one(room_number(number), add).await?)
     }
 
     async fn remove_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {
         let remove = doc! { "$pull": { "occupants": student } };
-        lock.fenced(&self.rooms).update_one(room_number(number), remove).await?;
-        Ok(())
+        existing(lock.fenced(&self.rooms).update_one(room_number(number), remove).await?)
     }
 
     async fn assign(&self, lock: &LockGuard, student: &str, bed: Option<Bed<'_>>) -> Result<bool> {
@@ -163,8 +161,7 @@ impl Store for MongoStore {
         open: bool,
     ) -> Result<()> {
         let state = doc! { "$set": { "state": state.name(), "open": open } };
-        lock.fenced(&self.payments).update_one(doc! { "_id": key }, state).await?;
-        Ok(())
+        existing(lock.fenced(&self.payments).update_one(doc! { "_id": key }, state).await?)
     }
 
     async fn room(&self, number: u32) -> Result<Option<Room>> {
@@ -196,4 +193,8 @@ impl Store for MongoStore {
     async fn payments(&self) -> Result<Vec<Payment>> {
         Ok(all(&self.payments, doc! {}).await?)
     }
+}
+
+fn existing(has_matched: bool) -> Result<()> {
+    if has_matched { Ok(()) } else { Err(StoreError::Deleted) }
 }

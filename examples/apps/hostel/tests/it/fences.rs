@@ -4,6 +4,7 @@
 use cache_lock::{LockGuard, LockManager, LockOptions};
 use hostel::error::HostelError;
 use hostel::hostel::Hostel;
+use hostel::model::PaymentState;
 use hostel::provider::Provider;
 use hostel::store::{self, Store, StoreError};
 
@@ -183,4 +184,23 @@ fn there_are_steps_before_and_after_each_decision() {
             assert!(all_steps().any(|(of, _, _, is)| of == call && is == decided));
         }
     }
+}
+
+async fn write_of_a_deleted_document_fails<S: Store, P: Provider>(hostel: Hostel<S, P>) {
+    let lock = holder().await;
+    let store = &hostel.store;
+
+    for written in [
+        store.add_occupant(&lock, 9999, "ann").await,
+        store.remove_occupant(&lock, 9999, "ann").await,
+        store.set_payment(&lock, "deleted", PaymentState::Authorised, true).await,
+    ] {
+        assert!(matches!(written, Err(StoreError::Deleted)), "{written:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_of_deleted_documents_fail() {
+    write_of_a_deleted_document_fails(local().await).await;
+    in_mongodb(write_of_a_deleted_document_fails).await;
 }

@@ -55,6 +55,14 @@ async fn keeps_its_promises(inventory: impl Inventory) -> seckill::sale::invento
     assert!(is_refused(&inventory.sell(&older, 2, &stale).await));
     assert_eq!(inventory.item(ITEM).await?, claimed, "a refused write does nothing");
 
+    // An item that was deleted during its purchase is not sold.
+    let deleted = Order::new("deleted", 1, Some(token));
+    let alone = inventory.sell(&newer, 2, &deleted).await;
+    let in_a_group = inventory.sell_group(&newer, "deleted", 2, &[deleted]).await;
+    for sold in [alone, in_a_group] {
+        assert!(matches!(sold, Err(InventoryError::UnknownItem(_))), "{sold:?}");
+    }
+
     // Selling is idempotent.
     let order = Order::new(ITEM, 2, Some(token));
     for _ in 0..2 {

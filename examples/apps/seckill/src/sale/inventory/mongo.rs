@@ -65,11 +65,8 @@ impl Inventory for MongoInventory {
     }
 
     async fn write_stock(&self, id: &str, stock: i64) -> Result<()> {
-        if self.update_item(doc! { "_id": id }, doc! { "$set": { "stock": stock } }).await? {
-            Ok(())
-        } else {
-            Err(InventoryError::UnknownItem(id.to_owned()))
-        }
+        let update = doc! { "$set": { "stock": stock } };
+        existing(id, self.update_item(doc! { "_id": id }, update).await?)
     }
 
     async fn take_piece(&self, id: &str) -> Result<bool> {
@@ -86,8 +83,8 @@ impl Inventory for MongoInventory {
     async fn sell(&self, lock: &LockGuard, stock: i64, order: &Order) -> Result<()> {
         let pending = to_bson(order).map_err(mongodb::error::Error::from)?;
         let update = doc! { "$set": { "stock": stock, "pending": pending } };
-        lock.fenced(&self.items).update_one(doc! { "_id": &order.item }, update).await?;
-        Ok(())
+        let items = lock.fenced(&self.items);
+        existing(&order.item, items.update_one(doc! { "_id": &order.item }, update).await?)
     }
 
     async fn clear_pending(&self, order: &Order) -> Result<bool> {
@@ -115,8 +112,7 @@ impl Inventory for MongoInventory {
     ) -> Result<()> {
         let group = to_bson(orders).map_err(mongodb::error::Error::from)?;
         let update = doc! { "$set": { "stock": stock, "pending_group": group } };
-        lock.fenced(&self.items).update_one(doc! { "_id": id }, update).await?;
-        Ok(())
+        existing(id, lock.fenced(&self.items).update_one(doc! { "_id": id }, update).await?)
     }
 
     async fn clear_pending_group(&self, order: &Order) -> Result<bool> {
@@ -155,4 +151,9 @@ impl Inventory for MongoInventory {
         example_support::drop_collections(&self.database).await?;
         Ok(())
     }
+}
+
+/// A write by `_id` matches nothing only if the item has been deleted.
+fn existing(id: &str, has_matched: bool) -> Result<()> {
+    if has_matched { Ok(()) } else { Err(InventoryError::UnknownItem(id.to_owned())) }
 }
