@@ -11,6 +11,8 @@ mod quorum;
 mod route;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "serde")]
+mod values;
 pub(crate) mod wire;
 
 use std::{borrow::Cow, fmt, future::poll_fn, slice, sync::Arc};
@@ -50,11 +52,6 @@ use crate::{
     },
     util::{clock::Instant, mutex::Mutex},
 };
-#[cfg(feature = "serde")]
-use crate::{
-    store::values::{StoredValue, ValueName, Values},
-    types::owner::OwnerToken,
-};
 
 /// The Redis servers of a manager, for `connect` and the `cache-lock` command.
 pub(crate) trait Deployment: Send + Sync {
@@ -79,6 +76,8 @@ pub(crate) struct RedisStore {
     sentinels: Option<Arc<Sentinels>>,
     driver: Arc<Driver>,
     events: Mutex<mpsc::UnboundedReceiver<Event>>,
+    #[cfg(feature = "serde")]
+    reads: values::Reads,
 }
 
 impl RedisStore {
@@ -94,7 +93,14 @@ impl RedisStore {
         let server = Server::new(endpoint, settings, tokens);
         let nodes = Nodes::new(server, seeds, Arc::clone(&driver), sender);
 
-        Self { nodes, sentinels, driver, events: Mutex::new(events) }
+        Self {
+            nodes,
+            sentinels,
+            driver,
+            events: Mutex::new(events),
+            #[cfg(feature = "serde")]
+            reads: values::Reads::default(),
+        }
     }
 
     /// Sends an operator's command to any primary.
@@ -321,58 +327,6 @@ impl Tickets for RedisStore {
         give_up: Instant,
     ) -> Response<'a, Option<(FencingToken, Instant)>> {
         Box::pin(async move { self.link(&adoption.key).adopt(adoption, give_up).await })
-    }
-}
-
-#[cfg(feature = "serde")]
-impl Values for RedisStore {
-    fn recorded<'a>(
-        &'a self,
-        name: &'a ValueName,
-        give_up: Instant,
-    ) -> Response<'a, Option<StoredValue>> {
-        Box::pin(async move {
-            let mut reply = self.call(&name.key, Call::recorded(name, None), give_up).await?;
-            if let Value::Int(size) = reply {
-                let call = Call::recorded(name, Some(usize::try_from(size).unwrap_or(0)));
-                reply = self.call(&name.key, call, give_up).await?;
-            }
-
-            match reply {
-                Value::Nil => Ok(None),
-                value => reply::read_value(value).map(Some).map_err(|value| unexpected(&value)),
-            }
-        })
-    }
-
-    fn record<'a>(
-        &'a self,
-        name: &'a ValueName,
-        token: &'a OwnerToken,
-        text: &'a str,
-        lifetime: std::time::Duration,
-        give_up: Instant,
-    ) -> Response<'a, bool> {
-        Box::pin(async move {
-            let call = Call::record(name, token, text, lifetime);
-            // The value may queue behind others. Its lock is held meanwhile, so no other process
-            // computes it.
-            let queued = self.nodes.first.server.settings.longest_flight();
-
-            match self.call(&name.key, call, give_up + queued).await? {
-                Value::Int(recorded) => Ok(recorded == 1),
-                other => Err(unexpected(&other)),
-            }
-        })
-    }
-
-    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {
-        Box::pin(async move {
-            if self.pushes(key) != Pushes::Unavailable {
-                self.call(key, Call::announce(key), give_up).await?;
-            }
-            Ok(())
-        })
     }
 }
 

@@ -77,7 +77,7 @@ impl LockManager {
     /// the value may not reflect that write.
     ///
     /// A caller that finds the value in its process sends no command. Reading a recorded value
-    /// takes one `GET`, or one script if the value can be stale, for all concurrent callers in the
+    /// takes one round trip, for all concurrent callers in the
     /// process. The [module documentation](crate::single_flight) lists the round trips.
     ///
     /// Within a process, values of different types under one key are kept apart. In the store they

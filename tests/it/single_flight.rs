@@ -11,6 +11,7 @@ mod processes;
 mod record;
 mod repeatable;
 mod sharing;
+mod sizes;
 mod stale;
 mod start;
 mod stores;

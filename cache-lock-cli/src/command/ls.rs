@@ -104,6 +104,7 @@ async fn search_all(
         }
     }
 
+    found.sort();
     Ok((found, gaps))
 }
 

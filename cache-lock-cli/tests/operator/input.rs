@@ -18,7 +18,7 @@ fn ordinary_string_comes_with_a_warning_and_no_advice() {
     }
     // `script` gives the command a terminal.
     let command = format!(
-        "{} --redis {} release session:1 --force",
+        "{} --redis {} release session:2 --force",
         env!("CARGO_BIN_EXE_cache-lock"),
         server.url()
     );
@@ -26,7 +26,7 @@ fn ordinary_string_comes_with_a_warning_and_no_advice() {
         Running::start("sh", &["-c", &format!("echo n | script -qec '{command}' /dev/null")])
             .finish();
     assert!(output.stdout.contains(WARNING), "{output:?}");
-    assert_eq!(server.cli(&["GET", "session:1"]), "Ann");
+    assert_eq!(server.cli(&["GET", "session:2"]), "Bob");
 }
 
 #[tokio::test(flavor = "multi_thread")]

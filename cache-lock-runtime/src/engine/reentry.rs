@@ -2,7 +2,6 @@
 //! it.
 
 use std::{
-    future::poll_fn,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -16,7 +15,7 @@ use crate::{
         options::{OnLost, Settings},
         turns::Turn,
     },
-    util::clock::Instant,
+    util::{clock::Instant, signal::Notification},
 };
 
 pub(crate) struct Reentry {
@@ -98,17 +97,15 @@ impl Reentry {
     }
 
     /// Polls a body for as long as its caller runs and holds the lock.
-    pub(crate) async fn hold<F: Future>(
-        &self,
-        mut body: Pin<&mut F>,
-    ) -> Result<F::Output, LockError> {
-        let mut change = None;
-        poll_fn(|context| {
-            self.body.lease.wake_at_change(&mut change, context);
-            let _entered = enter(&self.of_caller, &self.body)?;
-            self.poll(body.as_mut(), context).map(Ok)
-        })
-        .await
+    pub(crate) fn poll_unless_lost<'a, F: Future>(
+        &'a self,
+        body: Pin<&mut F>,
+        change: &mut Option<Notification<'a>>,
+        context: &mut Context<'_>,
+    ) -> Result<Poll<F::Output>, LockError> {
+        self.body.lease.wake_at_change(change, context);
+        let _entered = enter(&self.of_caller, &self.body)?;
+        Ok(self.poll(body, context))
     }
 
     pub(crate) fn poll<F: Future>(

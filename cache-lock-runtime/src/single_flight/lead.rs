@@ -16,11 +16,7 @@ use super::{
     within,
 };
 use crate::{
-    api::{
-        acquire,
-        body::{hold, release},
-        guard::UnfencedGuard,
-    },
+    api::{acquire, body::release, guard::UnfencedGuard, hold::hold},
     driver::race,
     engine::{
         flights::{Caller, FlightId, FlightOutcome, Leader, Position},

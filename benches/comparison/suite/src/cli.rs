@@ -20,6 +20,14 @@ pub(crate) struct Options {
     /// Runs this workload only; may be given several times
     #[arg(long, value_name = "WORKLOAD")]
     pub(crate) only: Vec<Workload>,
+    /// Times the features that no workload has, each beside hand-written code, and writes
+    /// benchmarks/features.md. It takes about five minutes
+    #[arg(long, conflicts_with_all = ["only", "implementation", "json"])]
+    pub(crate) each_feature: bool,
+    /// With --each-feature, times only the cases whose name contains this text, and writes no docs
+    /// without --docs
+    #[arg(long, value_name = "TEXT", requires = "each_feature")]
+    pub(crate) case: Option<String>,
     /// Runs only the implementations whose name and settings contain this text, such as "rslock" or
     /// "retry 5 ms"; may be given several times. The first implementation of each workload always
     /// runs, for comparison
@@ -145,7 +153,10 @@ impl Options {
     /// The report's directory. Only a complete run has a default, so that a partial run does not
     /// overwrite the published report by accident.
     pub(crate) fn docs(&self) -> Option<PathBuf> {
-        let complete = !self.quick && self.only.is_empty() && self.implementation.is_empty();
+        let complete = !self.quick
+            && self.only.is_empty()
+            && self.implementation.is_empty()
+            && self.case.is_none();
         let own = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");
         self.docs.clone().or_else(|| complete.then(own))
     }

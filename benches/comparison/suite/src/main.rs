@@ -5,6 +5,7 @@
 
 mod cli;
 mod clock;
+mod features;
 mod implementation;
 mod outcome;
 mod report;
@@ -41,6 +42,12 @@ fn main() -> ExitCode {
 
 fn benchmark(options: &Options) -> Result<(), Error> {
     LazyLock::force(&report::COMMIT);
+
+    if options.each_feature {
+        let runtime = tokio::runtime::Runtime::new()?;
+        let rows = runtime.block_on(features::measure(options))?;
+        return report::features::write(options, &rows);
+    }
 
     let sockets = SocketDirectory::new()?;
     let plans = workload::plan(options, sockets.path());

@@ -1,6 +1,7 @@
 //! Reports the results of a run as tables, pages and JSON.
 
 mod chart;
+pub(crate) mod features;
 mod figures;
 mod format;
 mod machine;

@@ -4,13 +4,17 @@
 //! records of those that look like locks. A script cannot do the first two: it would have to
 //! declare the keys that `SCAN` returns.
 
-use std::collections::BTreeMap;
+use std::pin::pin;
 
 use cache_lock::{
     BackendErrorKind,
     private::records::{Namespace, RecordNames, ServerHandle},
 };
-use futures_util::future::join_all;
+use futures_util::{
+    Stream, TryStreamExt as _,
+    future::{join_all, try_join_all},
+    stream::try_unfold,
+};
 
 use super::{LockRecords, quorum, read_all};
 use crate::{
@@ -19,7 +23,11 @@ use crate::{
 };
 
 /// How many keys one step scans. The server is blocked during a step.
-const BATCH: u64 = 250;
+const BATCH: u64 = 1000;
+/// How many locks one script reads. That blocks the server for about 1 ms.
+const LOCKS_PER_SCRIPT: usize = 250;
+/// A step takes three round trips, but the next `SCAN` needs only the first.
+const STEPS_AT_ONCE: usize = 4;
 /// The longest value that counts as the lock of another library. One byte more of each string is
 /// read.
 const LONGEST_FOREIGN_VALUE: usize = 128;
@@ -56,48 +64,82 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// Merges the results from another node of a cluster.
+    /// Adds the results of another step, or of another node of a cluster.
     pub(crate) fn add(&mut self, other: Self) {
         self.locks.extend(other.locks);
-        self.locks.sort_by(|left, right| left.key.cmp(&right.key));
-        // A migration may move a lock between two searches.
-        self.locks.dedup_by(|left, right| left.key == right.key);
-
         self.strings += other.strings;
+        self.complete = other.complete;
+        self.keys += other.keys;
+        self.fences += other.fences;
+        self.fence_name_bytes += other.fence_name_bytes;
+
         self.denied += other.denied;
         if other.denied > 0 {
             self.why = other.why;
         }
     }
+
+    /// A scan may return a key twice, and a migration may move a lock between two searches.
+    pub(crate) fn sort(&mut self) {
+        self.locks.sort_by(|left, right| left.key.cmp(&right.key));
+        self.locks.dedup_by(|left, right| left.key == right.key);
+    }
+}
+
+/// The reply to one `SCAN`.
+struct Step {
+    strings: Vec<Vec<u8>>,
+    /// About how many keys it has covered.
+    keys: u64,
+    is_last: bool,
 }
 
 impl Search<'_> {
     pub(crate) async fn run(&self, server: &ServerHandle) -> Result<Found, Error> {
+        let steps = self.scan(server).map_ok(|step| self.examine(server, step));
+        let mut steps = pin!(steps.try_buffered(STEPS_AT_ONCE));
+
         let mut found = Found::default();
-        // A scan may return a key twice.
-        let mut by_key = BTreeMap::new();
-        let mut cursor = "0".to_owned();
-        let pattern = [self.namespace.prefix(), self.pattern].concat();
-
-        while !found.complete && self.most.is_none_or(|most| found.keys < most) {
-            let mut scan = command(&["SCAN", &cursor, "MATCH", &pattern, "TYPE", "string"]);
-            scan.arg("COUNT").arg(BATCH);
-            let (next, strings): (String, Vec<Vec<u8>>) = query(server, scan).await?;
-            found.strings += strings.len() as u64;
-            found.keys += BATCH;
-
-            let candidates = self.candidates(server, strings, &mut found).await?;
-            for lock in read_all(server, &candidates).await? {
-                if is_lock(&lock, self.foreign) {
-                    by_key.insert(lock.key.clone(), lock);
-                }
-            }
-
-            found.complete = next == "0";
-            cursor = next;
+        while let Some(step) = steps.try_next().await? {
+            found.add(step);
         }
 
-        found.locks = by_key.into_values().collect();
+        found.sort();
+        Ok(found)
+    }
+
+    fn scan(&self, server: &ServerHandle) -> impl Stream<Item = Result<Step, Error>> {
+        let pattern = [self.namespace.prefix(), self.pattern].concat();
+        let most = self.most.unwrap_or(u64::MAX);
+
+        try_unfold((Some("0".to_owned()), 0), move |(cursor, scanned)| {
+            let keys = BATCH.min(most - scanned);
+            let scan = cursor.filter(|_| keys > 0).map(|cursor| {
+                let mut scan = command(&["SCAN", &cursor, "MATCH", &pattern, "TYPE", "string"]);
+                scan.arg("COUNT").arg(keys).take()
+            });
+
+            async move {
+                let Some(scan) = scan else { return Ok(None) };
+                let (next, strings): (String, _) = query(server, scan).await?;
+
+                let is_last = next == "0";
+                let cursor = (!is_last).then_some(next);
+                Ok(Some((Step { strings, keys, is_last }, (cursor, scanned + keys))))
+            }
+        })
+    }
+
+    async fn examine(&self, server: &ServerHandle, step: Step) -> Result<Found, Error> {
+        let Step { strings, keys, is_last } = step;
+        let mut found =
+            Found { strings: strings.len() as u64, keys, complete: is_last, ..Found::default() };
+
+        let candidates = self.candidates(server, strings, &mut found).await?;
+        let scripts = candidates.chunks(LOCKS_PER_SCRIPT).map(|names| read_all(server, names));
+        let locks = try_join_all(scripts).await?.into_iter().flatten();
+
+        found.locks = locks.filter(|lock| is_lock(lock, self.foreign)).collect();
         Ok(found)
     }
 

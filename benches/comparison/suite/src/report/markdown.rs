@@ -21,7 +21,8 @@ figures in the README. With `--rounds 3` it takes about 45 minutes. It starts it
 Key building, the attribute and hand-offs within a process have micro-benchmarks:
 `cargo bench --manifest-path benches/comparison/suite/Cargo.toml`.
 
-[The sale on MongoDB](benchmarks/sale.md), which measures `combine` and `fleet`, has a page of its own.
+[The sale on MongoDB](benchmarks/sale.md), which measures `combine` and `fleet`, has a page of its own. So have
+[the other features](benchmarks/features.md), from recorded values to build times.
 ";
 
 const RATIOS: &str = "

@@ -20,11 +20,10 @@
 -- Uses:    KEYS, ARGV; next_waiters(), admit() from admit.lua; busy() from busy.lua;
 --          BUSY, ACQUIRED, PERMITTED, PERMITS_HOLD, WRITER_WAITS from codes.lua;
 --          split_mark() from mark.lua; notify() from notify.lua; read_shares() from shares.lua;
---          join_list() from waiting.lua
+--          record, is_permit from share_usual.lua; join_list() from waiting.lua
 -- Defines: nothing
 
 local lock, list, token, waits, no_numsub = KEYS[1], KEYS[2], ARGV[1], ARGV[3] == '1', ARGV[4] == '1'
-local record = redis.pcall('GET', lock)
 if type(record) == 'table' then
   return record
 end
@@ -41,8 +40,6 @@ if not shares then
   shares = read_shares(lock, 'cl3:r0,0,')
   shares.add(holder, math.max(redis.call('PTTL', lock), 1))
 end
-
-local is_permit = token:sub(-2) ~= 's0'
 
 -- Returns the BUSY reply for a token that gets no share, and lists the token if it waits.
 local function refuse(token)

@@ -1,0 +1,189 @@
+//! The values of single flights on Redis.
+//!
+//! Renewals share their connection with these values, so the link limits the bytes in flight. But the
+//! size of a value is known only from its reply. So a read names the largest size that it accepts, and
+//! a larger value takes a second request. That limit follows the recent values of the key's prefix.
+//!
+//! A lone read of a value that is probably large is a plain `GET` instead, which spares the server a
+//! copy into Lua.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::future::try_join;
+use redis::Value;
+
+use super::{
+    RedisStore,
+    node::{failure::unexpected, link::BULK_BYTES},
+    wire::{call::Call, cluster::slot_of, reply},
+};
+use crate::{
+    store::{
+        Pushes, Response, Store as _,
+        values::{StoredValue, ValueName, Values},
+    },
+    types::{error::BackendError, key::LockKey, owner::OwnerToken},
+    util::clock::Instant,
+};
+
+/// The limit of a read while few are running, or while nothing is known of its prefix. With more,
+/// fewer reads are in flight. With less, more values need a second request.
+const USUAL_LIMIT: usize = 16 * 1024;
+/// The limit of further reads, if the recent values were small.
+const LOWEST_LIMIT: usize = 1024;
+/// Beyond this size, Lua costs the server more than a second request does.
+const HIGHEST_LIMIT: usize = 64 * 1024;
+/// This many reads with the usual limit take a quarter of the link's bytes.
+const FEW_READS: usize = 16;
+/// From this size on, `GET` and `PTTL` are faster than the script.
+const LARGE_VALUE: usize = 8 * 1024;
+
+/// A plain `GET` counts as this many bytes until its reply, even if its caller has gone. So at most
+/// two values of any size are ahead of a renewal, and other reads still have room beside one.
+const UNKNOWN_SIZE: usize = BULK_BYTES / 2;
+
+/// The running reads of a store, and what earlier ones have found. A wrong figure only costs time.
+#[derive(Default)]
+pub(super) struct Reads {
+    running: AtomicUsize,
+    /// The size of the largest recent value, or 0, by the hash of a prefix.
+    sizes: [AtomicUsize; 32],
+}
+
+/// Counts as one of the running reads.
+struct Read<'a> {
+    reads: &'a Reads,
+    others: usize,
+    size: &'a AtomicUsize,
+}
+
+impl Reads {
+    fn begin(&self, prefix: &str) -> Read<'_> {
+        let size = &self.sizes[slot_of(prefix) % self.sizes.len()];
+        Read { reads: self, others: self.running.fetch_add(1, Relaxed), size }
+    }
+}
+
+impl Read<'_> {
+    /// The largest size that the first request returns. `None` for any size.
+    fn limit(&self) -> Option<usize> {
+        let size = self.size.load(Relaxed);
+        if self.others == 0 && size >= LARGE_VALUE {
+            return None;
+        }
+
+        // Values above the highest limit take a second request, so the first need not make room.
+        if size == 0 || size > HIGHEST_LIMIT {
+            return Some(USUAL_LIMIT);
+        }
+
+        let lowest = if self.others < FEW_READS { USUAL_LIMIT } else { LOWEST_LIMIT };
+        Some((2 * size).clamp(lowest, HIGHEST_LIMIT))
+    }
+
+    /// The figure falls by half at most, since a prefix may have values of several sizes.
+    fn found(&self, size: usize) {
+        self.size.store(size.max(self.size.load(Relaxed) / 2), Relaxed);
+    }
+}
+
+impl Drop for Read<'_> {
+    fn drop(&mut self) {
+        self.reads.running.fetch_sub(1, Relaxed);
+    }
+}
+
+impl RedisStore {
+    fn prefix_of<'k>(&self, key: &'k LockKey) -> &'k str {
+        let namespace = self.nodes.first.server.settings.namespace.prefix();
+        let key = key.as_str().strip_prefix(namespace).unwrap_or_default();
+        key.split_once(':').map_or(key, |(prefix, _)| prefix)
+    }
+
+    /// Returns the replies for the value and for its remaining time. The first is nil without a value.
+    ///
+    /// If the value is replaced between two requests, it gets the time of the other one. That only
+    /// decides whether this caller refreshes it.
+    async fn read_value(
+        &self,
+        name: &ValueName,
+        limit: Option<usize>,
+        give_up: Instant,
+    ) -> Result<(Value, Value), BackendError> {
+        let send = |call| self.call(&name.key, call, give_up);
+        let Some(limit) = limit else {
+            // The short call goes first, so that a second large value cannot hold it back.
+            let remaining = send(Call::remaining_of_value(name));
+            let (remaining, text) =
+                try_join(remaining, send(Call::get_value(name, UNKNOWN_SIZE))).await?;
+            return Ok((text, remaining));
+        };
+
+        let pair = match send(Call::recorded(name, limit)).await? {
+            Value::Nil => return Ok((Value::Nil, Value::Nil)),
+            Value::Array(pair) => pair,
+            other => return Err(unexpected(&other)),
+        };
+
+        match <[Value; 2]>::try_from(pair).map_err(|other| unexpected(&Value::Array(other)))? {
+            [Value::Int(size), remaining] => {
+                let call = Call::get_value(name, size.try_into().unwrap_or(UNKNOWN_SIZE));
+                Ok((send(call).await?, remaining))
+            }
+            [text, remaining] => Ok((text, remaining)),
+        }
+    }
+}
+
+impl Values for RedisStore {
+    fn recorded<'a>(
+        &'a self,
+        name: &'a ValueName,
+        give_up: Instant,
+    ) -> Response<'a, Option<StoredValue>> {
+        Box::pin(async move {
+            let read = self.reads.begin(self.prefix_of(&name.key));
+            let (text, remaining) = self.read_value(name, read.limit(), give_up).await?;
+            if text == Value::Nil {
+                return Ok(None);
+            }
+
+            let value = reply::read_value(text, &remaining).map_err(|value| unexpected(&value))?;
+            read.found(value.text.len());
+            Ok(Some(value))
+        })
+    }
+
+    fn record<'a>(
+        &'a self,
+        name: &'a ValueName,
+        token: &'a OwnerToken,
+        text: &'a str,
+        lifetime: Duration,
+        give_up: Instant,
+    ) -> Response<'a, bool> {
+        Box::pin(async move {
+            let call = Call::record(name, token, text, lifetime);
+            // The value may queue behind others. Its lock is held meanwhile, so no other process
+            // computes it.
+            let queued = self.nodes.first.server.settings.longest_flight();
+
+            match self.call(&name.key, call, give_up + queued).await? {
+                Value::Int(recorded) => Ok(recorded == 1),
+                other => Err(unexpected(&other)),
+            }
+        })
+    }
+
+    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {
+        Box::pin(async move {
+            if self.pushes(key) != Pushes::Unavailable {
+                self.call(key, Call::announce(key), give_up).await?;
+            }
+            Ok(())
+        })
+    }
+}

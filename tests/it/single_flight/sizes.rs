@@ -1,0 +1,161 @@
+//! Values of any size are read in few round trips, and delay no renewal.
+
+use std::{convert::Infallible, time::Duration};
+
+use cache_lock::{LockGuard, LockManager, SingleFlight, single_flight::Recorded};
+use test_support::{Proxy, RedisServer};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
+
+use crate::common::{
+    simulated::{ms, simulated},
+    store::{PATIENT, release},
+};
+
+simulated! {
+    alone:
+        large_values_delay_no_renewal,
+        many_values_delay_no_renewal,
+        values_that_have_grown_delay_no_renewal,
+        cancelled_reads_delay_no_renewal,
+        known_size_takes_one_round_trip,
+        many_small_values_take_few_round_trips,
+        user_without_strlen_reads_each_size;
+}
+
+const RECORDED: SingleFlight<Recorded> =
+    SingleFlight::new().record(Duration::from_secs(600)).lock(PATIENT);
+
+async fn write(locks: LockManager, page: usize, size: usize) {
+    let compute = async move || Ok::<_, Infallible>("x".repeat(size));
+    let value = locks.single_flight(format!("page:{page}"), &RECORDED, compute).await;
+    assert_eq!(value.expect("the server runs").len(), size);
+}
+
+async fn read(locks: LockManager, page: usize, size: usize) {
+    let compute = async || Err::<String, _>("it is not recorded");
+    let value = locks.single_flight(format!("page:{page}"), &RECORDED, compute).await;
+    assert_eq!(value.expect("it is recorded").len(), size);
+}
+
+async fn for_each<F: Future<Output = ()> + Send + 'static>(
+    pages: impl IntoIterator<Item = usize>,
+    call: impl Fn(usize) -> F,
+) {
+    pages.into_iter().map(call).collect::<JoinSet<_>>().join_all().await;
+}
+
+async fn connect(server: &RedisServer, port: u16) -> LockManager {
+    LockManager::connect(&server.url_through(port)).await.expect("it runs")
+}
+
+/// Its link carries 5 MB a second, so 10 MB ahead of a renewal would lose the guard.
+async fn holder_on_a_narrow_link(server: &RedisServer) -> (LockManager, LockGuard, Proxy) {
+    let link = Proxy::with_bandwidth(server.port(), 5_000_000);
+    let locks = connect(server, link.port()).await;
+
+    let short = PATIENT.expire(Duration::from_secs(2));
+    let guard = locks.acquire("room", &short).await.expect("it is free");
+    (locks, guard, link)
+}
+
+async fn assert_still_held(guard: LockGuard) {
+    assert!(timeout(ms(3000), guard.lost()).await.is_err());
+    release(guard).await;
+}
+
+async fn values_delay_no_renewal(values: usize, size: usize) {
+    let server = RedisServer::start();
+
+    let (writer, guard, _link) = holder_on_a_narrow_link(&server).await;
+    for_each(0..values, |page| write(writer.clone(), page, size)).await;
+    assert_still_held(guard).await;
+
+    // The second round knows the size.
+    let (reader, guard, _link) = holder_on_a_narrow_link(&server).await;
+    for _ in 0..2 {
+        for_each(0..values, |page| read(reader.clone(), page, size)).await;
+    }
+    assert_still_held(guard).await;
+}
+
+async fn large_values_delay_no_renewal() {
+    values_delay_no_renewal(20, 1_000_000).await;
+}
+
+/// These are small enough to be read before their size is known.
+async fn many_values_delay_no_renewal() {
+    values_delay_no_renewal(1500, 16_000).await;
+}
+
+async fn values_that_have_grown_delay_no_renewal() {
+    let server = RedisServer::start();
+    let writer = connect(&server, server.port()).await;
+    write(writer.clone(), 0, 10).await;
+    for_each(1..400, |page| write(writer.clone(), page, 60_000)).await;
+
+    let (reader, guard, _link) = holder_on_a_narrow_link(&server).await;
+    read(reader.clone(), 0, 10).await;
+    for_each(1..400, |page| read(reader.clone(), page, 60_000)).await;
+    assert_still_held(guard).await;
+}
+
+/// Each read is alone, although the replies to the earlier ones are still on their way.
+async fn cancelled_reads_delay_no_renewal() {
+    let server = RedisServer::start();
+    write(connect(&server, server.port()).await, 0, 1_000_000).await;
+
+    let (reader, guard, _link) = holder_on_a_narrow_link(&server).await;
+    read(reader.clone(), 0, 1_000_000).await;
+    for _ in 0..40 {
+        timeout(ms(5), read(reader.clone(), 0, 1_000_000)).await.expect_err("it takes 200 ms");
+    }
+    assert_still_held(guard).await;
+}
+
+const ROUND_TRIP: Duration = Duration::from_millis(20);
+
+async fn round_trips(calls: impl Future) -> u128 {
+    let started = Instant::now();
+    calls.await;
+    started.elapsed().as_millis() / ROUND_TRIP.as_millis()
+}
+
+async fn known_size_takes_one_round_trip() {
+    for (size, callers) in [(10, 1), (30_000, 1), (1_000_000, 1), (30_000, 16)] {
+        let server = RedisServer::start();
+        let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+        let locks = connect(&server, link.port()).await;
+        for_each(0..callers, |page| write(locks.clone(), page, size)).await;
+        read(locks.clone(), 0, size).await;
+
+        let hits = for_each(0..callers, |page| read(locks.clone(), page, size));
+        assert_eq!(round_trips(hits).await, 1, "{callers} of {size} bytes");
+    }
+}
+
+async fn many_small_values_take_few_round_trips() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+    let locks = connect(&server, link.port()).await;
+    for_each(0..1000, |page| write(locks.clone(), page, 100)).await;
+    read(locks.clone(), 0, 100).await;
+
+    let taken = round_trips(for_each(0..1000, |page| read(locks.clone(), page, 100))).await;
+    assert!(taken <= 3, "{taken}");
+}
+
+async fn user_without_strlen_reads_each_size() {
+    let minimum = "resetchannels ~page:* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let server = RedisServer::builder().user("app", "word", minimum).start();
+    let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
+
+    for (page, size) in [10, 30_000, 1_000_000].into_iter().enumerate() {
+        write(locks.clone(), page, size).await;
+        for _ in 0..2 {
+            read(locks.clone(), page, size).await;
+        }
+    }
+}
