@@ -5,7 +5,7 @@
 //! since the arguments of a macro call in the body have no syntax tree.
 
 use proc_macro2::{Delimiter, Group, Spacing, Span, TokenStream, TokenTree};
-use syn::Expr;
+use syn::{Expr, ExprUnary, UnOp};
 
 /// Puts parentheses around each fragment that a neighbouring operator would split.
 pub(crate) fn keep(tokens: TokenStream) -> TokenStream {
@@ -64,6 +64,11 @@ fn would_split(fragment: &Group, before: &[TokenTree], after: &[TokenTree]) -> b
         if matches!(group.delimiter(), Delimiter::Parenthesis | Delimiter::Bracket));
 
     match expr {
+        // A negative literal may be the bound of a range pattern or a const argument, where
+        // parentheses are an error. Only a method binds more tightly than its sign.
+        Expr::Unary(ExprUnary { op: UnOp::Neg(_), expr, .. }) if matches!(*expr, Expr::Lit(_)) => {
+            matches!(after, [TokenTree::Punct(dot), TokenTree::Ident(_), ..] if dot.as_char() == '.')
+        }
         Expr::Binary(_)
         | Expr::Cast(_)
         | Expr::Closure(_)

@@ -122,7 +122,7 @@ fn foreign_value_without_an_expiry_is_not_deleted() {
 
     let output = cache_lock(&server.url(), &["release", "stock:7", "--force", "--yes"]);
     assert_eq!(output.code, Some(1), "{output:?}");
-    assert!(output.stderr.contains("`redis-cli DEL 'stock:7'`"), "{output:?}");
+    assert!(output.stderr.contains("and run `DEL 'stock:7'`"), "{output:?}");
     assert_eq!(server.cli(&["GET", "stock:7"]), "250");
 }
 

@@ -121,8 +121,12 @@ async fn end_attempt<T, E>(
 ) -> Result<Result<T, E>, Error> {
     match result {
         Err(_) if observed.is_standalone => Err(explained::standalone()),
-        // Nothing else would stop this commit after a newer holder's.
-        Ok(_) if !observed.has_fenced_write && lock.is_lost() => {
+        // Nothing else would stop this commit after a newer holder's. The body may have committed.
+        Ok(_)
+            if !observed.has_fenced_write
+                && lock.is_lost()
+                && super::write_lock::is_open(session).await? =>
+        {
             Err(explained::lost_without_fence(lock))
         }
         Ok(value) => {

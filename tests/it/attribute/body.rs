@@ -82,3 +82,22 @@ async fn runs_alone() {
     }
     assert_eq!(*shelf.lock().expect("no test panics with it"), 50);
 }
+
+macro_rules! with_bounds {
+    ($low:literal, $high:literal) => {
+        #[cache_lock(prefix = "sensor", key = "", with = locks)]
+        async fn classify(locks: &LockManager, value: i32) -> Result<(bool, i32), LockError> {
+            let is_in_range = match value {
+                $low..=$high => value != 0,
+                _ => false,
+            };
+            Ok((is_in_range, $low.abs()))
+        }
+    };
+}
+with_bounds!(-40_i32, 85);
+
+#[tokio::test]
+async fn negative_literal_of_a_macro_is_a_bound_and_a_receiver() {
+    assert_eq!(classify(&LockManager::in_memory(), -7).await.expect("it is free"), (true, 40));
+}

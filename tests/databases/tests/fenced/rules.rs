@@ -231,3 +231,43 @@ async fn session_of_a_linearizable_client_inserts() -> Done {
     assert_stale(late, &older);
     Ok(())
 }
+
+#[tokio::test]
+async fn commit_of_the_body_is_not_denied_after_a_loss() -> Done {
+    let Some(deployment) = Deployment::one_member() else { return Ok(()) };
+    let (db, items) = shop(&deployment.uri).await?;
+    let locks = LockManager::in_memory();
+    let lock = locks.lock("lost").await.expect("the lock is free");
+
+    let sale = lock.transaction::<_, FenceError>(&db, async |session| {
+        items.insert_one(doc! { "_id": 1 }).session(&mut *session).await?;
+        session.commit_transaction().await?;
+
+        locks.force_release("lost").await.expect("the store replies");
+        lock.lost().await;
+        Ok(())
+    });
+
+    sale.await?;
+    assert_eq!(items.count_documents(doc! { "_id": 1 }).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn miss_invents_no_entry_of_a_map() -> Done {
+    let Some(deployment) = Deployment::one_member() else { return Ok(()) };
+    let (_, shows) = shop(&deployment.uri).await?;
+    let show = doc! { "_id": 1, "seats": { "B2": 5 } };
+    shows.insert_one(&show).await?;
+    let lock = LockManager::in_memory().lock("seat").await.expect("the lock is free");
+
+    for seat in ["A1", "B2"] {
+        let [fence, state] = ["fence", "state"].map(|name| format!("seats.{seat}.{name}"));
+        let fenced = lock.fenced(&shows).field(&fence);
+
+        let sold = doc! { "$set": { &state: "sold" } };
+        assert!(!fenced.update_one(doc! { "_id": 1, &state: "held" }, sold).await?);
+        assert_eq!(shows.find_one(doc! { "_id": 1 }).await?.as_ref(), Some(&show));
+    }
+    Ok(())
+}
