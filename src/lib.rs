@@ -69,7 +69,7 @@
 //! | serve callers in the order of their arrival across processes | `fair` |
 //! | hold several locks at once | `keys`, [`LockManager::acquire_all`] |
 //! | run a job on one process, or elect a leader | `skip_if_locked` with `hold_at_least`, [`LockManager::lead`] |
-//! | compute a value once for many callers | [`LockManager::single_flight`] |
+//! | compute a value once for many callers | [`LockManager::single_flight`], [`LockManager::invalidate`] |
 //! | lock without an async runtime | [`LockManager::blocking`] |
 //! | keep locks apart from other keys | [`LockManagerBuilder::namespace`] |
 //! | use Sentinel, a cluster or a quorum of servers (Redlock) | their URLs in `LockManager::connect` |

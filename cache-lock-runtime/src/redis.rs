@@ -31,7 +31,7 @@ use self::{
         server::Server,
     },
     route::{nodes::Nodes, sentinel::Sentinels, url::Parsed},
-    wire::{call::Call, reply},
+    wire::call::Call,
 };
 pub(crate) use self::{
     quorum::QuorumStore,
@@ -142,6 +142,7 @@ impl RedisStore {
         self.nodes.link(key.as_str())
     }
 
+    #[cfg(feature = "serde")]
     async fn call(
         &self,
         key: &LockKey,
@@ -282,12 +283,7 @@ impl Store for RedisStore {
 
 impl Operator for RedisStore {
     fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
-        Box::pin(async move {
-            match self.call(key, Call::find(key), give_up).await? {
-                Value::Nil => Ok(None),
-                value => reply::read_record(&value).map(Some).ok_or_else(|| unexpected(&value)),
-            }
-        })
+        Box::pin(async move { self.link(key).find(key, give_up).await })
     }
 
     fn force_release<'a>(

@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod error;
+mod invalidate;
 mod lead;
 mod options;
 #[cfg(feature = "serde")]
@@ -39,7 +40,7 @@ mod write;
 pub use self::options::Recorded;
 pub use self::{
     error::SingleFlightError,
-    options::{Failures, Fenced, Kind, Local, Locked, Retry, Share, SingleFlight},
+    options::{AnyKind, Failures, Fenced, Kind, Local, Locked, Retry, Share, SingleFlight},
 };
 
 impl LockManager {
@@ -74,7 +75,8 @@ impl LockManager {
     /// computation ends, as the clients of a web server do, spawn the call as a task.
     ///
     /// The computation that a caller joins may have begun before that caller's own last write, so
-    /// the value may not reflect that write.
+    /// the value may not reflect that write. Call [`invalidate`](Self::invalidate) after the write to
+    /// prevent that.
     ///
     /// A caller that finds the value in its process sends no command. Reading a recorded value
     /// takes one round trip, for all concurrent callers in the

@@ -24,7 +24,7 @@ use crate::{
         AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Push, ReleaseOutcome,
         ReleaseRequest,
     },
-    types::{error::BackendError, fence::FencingToken, key::LockKey, kind::LockKind},
+    types::{error::BackendError, fence::FencingToken, key::LockKey, kind::LockKind, owner::Age},
     util::clock::Instant,
 };
 
@@ -194,6 +194,7 @@ pub(crate) struct FoundRecord {
     pub(crate) process: Option<String>,
     pub(crate) label: Option<String>,
     pub(crate) remaining: Option<Duration>,
+    pub(crate) age: Option<Age>,
     pub(crate) kind: LockKind,
     pub(crate) count: usize,
 }

@@ -27,7 +27,8 @@ pub struct ClockGuard {
 /// with another thread, which would read the real clock.
 ///
 /// While a body waits for a real socket, tokio finds nothing to do, and its clock jumps from timer to
-/// timer. Waiters then time out at once, so test such a body in real time.
+/// timer. Waiters then time out at once, so test such a body in real time. Let time pass with `sleep`,
+/// since `tokio::time::advance` skips the renewals, like a frozen process.
 ///
 /// ```
 /// use std::time::Duration;

@@ -1,5 +1,6 @@
 //! The manager: its options, its callers' runtimes, operations, telemetry and shutdown.
 
+mod age;
 mod enter;
 mod extremes;
 #[cfg(feature = "serde")]

@@ -2,6 +2,7 @@
 
 mod acquisition;
 mod faults;
+mod prefixes;
 mod times;
 
 use crate::common::timing::ATTEMPT;

@@ -4,6 +4,7 @@ mod crowds;
 mod deadlines;
 mod encoding;
 mod failures;
+mod invalidate;
 mod keep;
 mod nested;
 mod outages;

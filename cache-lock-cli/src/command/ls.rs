@@ -18,16 +18,20 @@ use crate::{
 };
 
 const AFTER_HELP: &str = "\
+AGE is how long the lock has been held, by the clocks of its holder and of this machine. With `up to`, it includes the \
+time that the holder may have waited. LEASE is the time until the lock expires, unless it is extended.
+
 WAITING PROCESSES counts the other processes on the lock's waiting list. Each counts once, however many of its callers \
 wait. Callers in the holder's process and processes that poll are not on that list.
 
 With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\", \"label\"}, \
-\"remaining_ms\", \"kept\", \"retainable\", \"kind\", \"count\", \"shares\": [..], \"limit\", \
+\"remaining_ms\", \"age_ms\", \"age_includes_wait\", \"kept\", \"retainable\", \"kind\", \"count\", \"shares\": [..], \"limit\", \
 \"waiting_writer\"}, \"fence\", \
-\"waiters\": [..]}. `kind` is exclusive, read or permit. `holder` is null for other libraries, and \
-`remaining_ms` is null if the key has no expiry. `label` is left out if the holder has none.
+\"waiters\": [..]}. `kind` is exclusive, read or permit. `holder` is null for other libraries, \
+`age_ms` is null if the age is unknown, and `remaining_ms` is null if the key has no expiry. `label` is left out if the holder has none.
 
-The server's user needs `+scan +eval +getrange +get +pttl +zrange`, and on a cluster `+cluster|slots`.
+The server's user needs `+scan +eval +getrange +get +pttl +zrange`, and on a cluster `+cluster|slots`. Without \
+`+time`, more ages are upper bounds.
 
 Exit codes:
   0   the list has all locks that the user may read, even if it is empty
@@ -131,7 +135,7 @@ fn shared_by(lease: &Lease) -> String {
 }
 
 fn table(locks: &[LockRecords]) -> String {
-    let mut lines = "KEY\tHOLDER\tLEASE\tWAITING PROCESSES\tFENCE\n".to_owned();
+    let mut lines = "KEY\tHOLDER\tAGE\tLEASE\tWAITING PROCESSES\tFENCE\n".to_owned();
     for lock in locks {
         let Some(lease) = &lock.lease else { continue };
         let holder = match &lease.holder {
@@ -140,10 +144,12 @@ fn table(locks: &[LockRecords]) -> String {
             Some(holder) => holder.to_string(),
             None => "foreign".to_owned(),
         };
+        let age = lease.age().unwrap_or("unknown".to_owned());
         let left = lease.remaining().map_or("NO EXPIRY".to_owned(), |left| format!("{left:.1?}"));
         let waiters = lock.waiters.as_ref().map_or("?".to_owned(), |list| list.len().to_string());
         let fence = lock.fence.map_or("-".to_owned(), |fence| fence.to_string());
-        let _ = writeln!(lines, "{}\t{holder}\t{left}\t{waiters}\t{fence}", Escaped(&lock.key));
+        let _ =
+            writeln!(lines, "{}\t{holder}\t{age}\t{left}\t{waiters}\t{fence}", Escaped(&lock.key));
     }
 
     aligned(&lines)

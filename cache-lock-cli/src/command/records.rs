@@ -2,12 +2,13 @@
 
 pub(super) mod quorum;
 mod search;
+pub(super) mod values;
 
 use std::{collections::BTreeSet, fmt, slice, time::Duration};
 
 use cache_lock::{
     BackendErrorKind, LockKey, LockKind, LockManager,
-    private::records::{Owner, RecordNames, ServerHandle, Shares},
+    private::records::{Age, Owner, RecordNames, ServerHandle, Shares},
 };
 use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
@@ -18,8 +19,9 @@ use crate::{error::Error, shown::Escaped};
 
 const READ: &str = include_str!("records/read.lua");
 
-/// The owner token, the remaining milliseconds, the last fencing token, and the waiting list.
-type Reply = (Option<Vec<u8>>, i64, Option<Vec<u8>>, Option<Vec<Vec<u8>>>);
+/// The owner token, the remaining milliseconds, the last fencing token, the waiting list, and the
+/// microseconds since the fence was set.
+type Reply = (Option<Vec<u8>>, i64, Option<Vec<u8>>, Option<Vec<Vec<u8>>>, Option<i64>);
 
 /// The state of a lock, as read from its records.
 #[derive(Clone, Debug, Serialize)]
@@ -40,6 +42,10 @@ pub(super) struct Lease {
     pub(super) holder: Option<Process>,
     /// `None` if the record has no expiry.
     pub(super) remaining_ms: Option<u64>,
+    /// How long the lock has been held. `None` if its record does not say.
+    pub(super) age_ms: Option<u64>,
+    /// The age counts from the start of the holder's wait, so it is an upper bound.
+    pub(super) age_includes_wait: bool,
     /// No section runs: the lock is kept for the rest of its `hold_at_least`, or for the process
     /// that gets its ticket.
     pub(super) kept: bool,
@@ -99,6 +105,19 @@ impl Lease {
         self.remaining_ms.map(Duration::from_millis)
     }
 
+    /// Describes the age, if it is known.
+    pub(super) fn age(&self) -> Option<String> {
+        let bound = if self.age_includes_wait { "up to " } else { "" };
+        let millis = self.age_ms?;
+        let seconds = millis / 1000;
+
+        Some(match seconds {
+            ..60 => format!("{bound}{seconds}.{}s", millis % 1000 / 100),
+            60..3600 => format!("{bound}{}m {}s", seconds / 60, seconds % 60),
+            _ => format!("{bound}{}h {}m", seconds / 3600, seconds % 3600 / 60),
+        })
+    }
+
     /// Returns a warning if the key holds a string that this library did not write.
     pub(super) fn foreign_value_warning(&self) -> Option<&'static str> {
         self.holder.is_none().then_some("This key may not be a lock: cache-lock has not written it, and releasing it deletes its value.\n")
@@ -131,11 +150,11 @@ impl LockRecords {
         Self { key, lease: None, fence: None, waiters: None }
     }
 
-    fn new(key: String, (record, remaining, fence, waiting): Reply) -> Self {
+    fn new(key: String, (record, remaining, fence, waiting, fence_age): Reply) -> Self {
         let process = |token: &Vec<u8>| Some(Owner::read(str::from_utf8(token).ok()?)?.into());
         Self {
             key,
-            lease: record.and_then(|record| Lease::new(record, remaining)),
+            lease: record.and_then(|record| Lease::new(record, remaining, fence_age)),
             fence: fence.and_then(|fence| str::from_utf8(&fence).ok()?.parse().ok()),
             waiters: waiting.map(|tokens| tokens.iter().filter_map(process).collect()),
         }
@@ -144,7 +163,7 @@ impl LockRecords {
 
 impl Lease {
     /// `None` if the record only reserves the lock for a writer.
-    fn new(mut record: Vec<u8>, remaining: i64) -> Option<Self> {
+    fn new(mut record: Vec<u8>, remaining: i64, fence_age: Option<i64>) -> Option<Self> {
         // A waiter may mark the record at any time.
         if record.ends_with(b"+") {
             record.pop();
@@ -154,8 +173,16 @@ impl Lease {
         let exclusive = Self::exclusive(Owner::read(text), record.clone(), remaining);
 
         match Shares::read(text, exclusive.remaining().unwrap_or(Duration::MAX)) {
-            Some(shares) => exclusive.with_shares(shares),
-            None => Some(exclusive),
+            Some(shares) => exclusive.with_age(shares.age()).with_shares(shares),
+            None => Some(exclusive.with_age(Age::of([text], fence_age))),
+        }
+    }
+
+    fn with_age(self, age: Option<Age>) -> Self {
+        Self {
+            age_ms: age.and_then(|age| age.time.as_millis().try_into().ok()),
+            age_includes_wait: age.is_some_and(|age| age.includes_wait),
+            ..self
         }
     }
 
@@ -165,6 +192,8 @@ impl Lease {
             retainable: owner.as_ref().is_some_and(|owner| owner.retainable),
             holder: owner.map(Process::from),
             remaining_ms: u64::try_from(remaining).ok(),
+            age_ms: None,
+            age_includes_wait: false,
             kind: LockKind::Exclusive,
             count: 1,
             shares: Vec::new(),

@@ -3,11 +3,15 @@
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use cache_lock::{LockKey, LockKind};
+use serde::Serialize;
 
 use super::{
     client::connect,
     mistyped,
-    records::{Lease, LockRecords, read},
+    records::{
+        Lease, LockRecords, read,
+        values::{self, RecordedValue},
+    },
     text::{Escaped, aligned, json},
 };
 use crate::{
@@ -18,7 +22,10 @@ use crate::{
 };
 
 const AFTER_HELP: &str = "\
-With --json, the output has the same format as `cache-lock ls`; `lease` is null if the lock is free.
+It also mentions the values that single flights have recorded for the key, in the versions 0 to 100.
+
+With --json, the output has the same format as `cache-lock ls`; `lease` is null if the lock is free. It adds \
+\"values\": [{\"version\", \"remaining_ms\"}], which is null if they cannot be read.
 
 Exit codes:
   0   the lock is held
@@ -39,7 +46,7 @@ The key has no expiry, so the lock stays held after its holder is gone. If nothi
 `cache-lock release --force KEY`
 ";
 
-/// Shows the holder, lease, waiting processes and fencing token of one lock.
+/// Shows the holder, age, lease, waiting processes and fencing token of one lock.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
@@ -48,36 +55,48 @@ pub(crate) struct Options {
     key: String,
 }
 
+#[derive(Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    lock: &'a LockRecords,
+    values: Option<Vec<RecordedValue>>,
+}
+
 pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
     let locks = connect(server).await?;
-    let lock = read(&locks, &LockKey::new(&*options.key)).await?;
+    let key = LockKey::new(&*options.key);
+    let lock = read(&locks, &key).await?;
+    let shown = Shown { lock: &lock, values: values::read(&locks, &key).await };
+
+    let has_values = shown.values.iter().flatten().next().is_some();
+    let is_in_use = lock.lease.is_some() || lock.fence.is_some() || has_values;
 
     let mut is_mistyped = false;
-    if lock.lease.is_none()
-        && let Some(explanation) = mistyped::explanation(&options.key, locks.namespace())
+    if !is_in_use && let Some(explanation) = mistyped::explanation(&options.key, locks.namespace())
     {
         Warning::Logged(explanation).report(server.json);
         is_mistyped = true;
     }
 
     let text = if server.json {
-        json(&lock)
+        json(&shown)
     } else if is_mistyped {
         format!("no held lock has exactly the key {}{}\n", Escaped(&lock.key), server.place())
     } else {
-        described(&lock, server)
+        described(&shown, server)
     };
     let exit_code = if lock.lease.is_some() { SUCCESS } else { FREE };
     Ok(Output::new(text, exit_code))
 }
 
-fn described(lock: &LockRecords, server: &Server) -> String {
+fn described(shown: &Shown<'_>, server: &Server) -> String {
+    let lock = shown.lock;
     let key = Escaped(&lock.key);
     let state =
         if lock.lease.is_some() { "held".to_owned() } else { format!("free{}", server.place()) };
     let advice = lock.lease.as_ref().and_then(advice).unwrap_or_default();
 
-    format!("{key} is {state}\n{}{advice}", details(lock))
+    format!("{key} is {state}\n{}{advice}", details(shown))
 }
 
 fn advice(lease: &Lease) -> Option<&'static str> {
@@ -85,8 +104,8 @@ fn advice(lease: &Lease) -> Option<&'static str> {
     lease.foreign_value_warning().or(is_endless.then_some(ENDLESS))
 }
 
-/// The table of holders, lease, fence and waiting processes.
-fn details(lock: &LockRecords) -> String {
+/// The table of holders, lease, fence, waiting processes and recorded values.
+fn details(Shown { lock, values }: &Shown<'_>) -> String {
     let mut lines = String::new();
     let mut line = |name: &str, value: &str| {
         let _ = writeln!(lines, "  {name}\t{value}");
@@ -103,6 +122,7 @@ fn details(lock: &LockRecords) -> String {
         if let Some(writer) = &lease.waiting_writer {
             line("writer", &format!("{writer} is waiting, so no new reader or permit is admitted"));
         }
+        line("age", &age(lease));
         line("lease", &left(lease));
     }
 
@@ -119,7 +139,31 @@ fn details(lock: &LockRecords) -> String {
         }
     }
 
+    for value in values.iter().flatten() {
+        line("recorded value", &recorded(value));
+    }
+
     aligned(&lines)
+}
+
+fn age(lease: &Lease) -> String {
+    match lease.age() {
+        Some(age) if lease.age_includes_wait => {
+            format!("{age}, which includes any wait for the lock")
+        }
+        Some(age) => age,
+        None if lease.holder.is_none() => "unknown".to_owned(),
+        None => {
+            "unknown; the holder's version does not record it, or its clock is ahead".to_owned()
+        }
+    }
+}
+
+fn recorded(RecordedValue { version, remaining_ms }: &RecordedValue) -> String {
+    let left = remaining_ms.map(Duration::from_millis);
+    let left = left.map_or("no expiry".to_owned(), |left| format!("{left:.1?} left"));
+
+    if *version == 0 { left } else { format!("{left}, for flights with `version({version})`") }
 }
 
 /// One line for each process that has shares.

@@ -73,3 +73,66 @@ fn what_is_no_lock_is_an_error() {
     assert!(output.stderr.contains("is not a lock"), "{output:?}");
     assert_eq!(cache_lock(&server.url(), &["show", "a}b"]).code, Some(64));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn age_is_shown_or_said_to_be_unknown() {
+    let server = RedisServer::start();
+    let url = server.url();
+    let started = std::time::Instant::now();
+    let _guard = hold(&manager(&url).await, "room:1").await;
+    tokio::time::sleep(Duration::from_millis(200)).await;
+
+    for command in ["ls", "show"] {
+        let (_, shown) = json(&url, &[command, "room:1"]);
+        let age = shown[0]["lease"]["age_ms"].as_u64().expect("it is known");
+        assert!((195..=started.elapsed().as_millis() + 5).contains(&age.into()), "{shown:?}");
+        assert_eq!(shown[0]["lease"]["age_includes_wait"], false);
+    }
+
+    // The two lowest bits say that this holder has waited.
+    let since_epoch = std::time::UNIX_EPOCH.elapsed().expect("it is later");
+    let serial = (since_epoch - Duration::from_secs(7200)).as_micros() & !3;
+    let waiter = format!("cl2:app-7.4242.00:{:016x}{serial:x}", 0);
+    server.cli(&["SET", "room:2", &waiter, "PX", "60000"]);
+    server.cli(&["SET", "room:3", "another library", "PX", "60000"]);
+
+    for (key, age) in [("room:2", "up to 2h"), ("room:3", "unknown")] {
+        for arguments in [&["ls", "--all", key][..], &["show", key]] {
+            let output = cache_lock(&url, arguments).stdout;
+            assert!(output.contains(age), "{output}");
+        }
+    }
+    assert!(json(&url, &["show", "room:3"]).1[0]["lease"]["age_ms"].is_null());
+}
+
+#[test]
+fn recorded_values_are_mentioned_without_their_text() {
+    let server = RedisServer::start();
+    let show = ["show", "price:1", "--namespace", "shop"];
+    assert_eq!(json(&server.url(), &show).1[0]["values"], serde_json::json!([]));
+
+    server.cli(&["SET", "shop:price:{shop:price:1}:result", "\"secret\"", "PX", "600000"]);
+    server.cli(&["SET", "shop:price:{shop:price:1}:v2:result", "\"secret\""]);
+
+    let output = cache_lock(&server.url(), &show).stdout;
+    assert_eq!(output.matches("recorded value").count(), 2, "{output}");
+    assert!(
+        output.contains("no expiry, for flights with `version(2)`") && !output.contains("secret"),
+        "{output}"
+    );
+
+    let (_, shown) = json(&server.url(), &show);
+    assert_eq!(shown[0]["values"][0]["version"], 0);
+    assert!(shown[0]["values"][0]["remaining_ms"].is_u64(), "{shown:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_with_a_fence_is_not_taken_for_a_pattern() {
+    let server = RedisServer::start();
+    let guard = hold(&manager(&server.url()).await, "page:/a?b=1").await;
+    let token = guard.token().as_i64().to_string();
+    guard.release().await.expect("no failure");
+
+    let output = cache_lock(&server.url(), &["show", "page:/a?b=1"]);
+    assert!(output.stdout.contains(&token) && output.stderr.is_empty(), "{output:?}");
+}

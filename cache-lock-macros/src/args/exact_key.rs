@@ -6,7 +6,7 @@ use crate::errors::Errors;
 const CONFLICTS: [(&str, &str); 4] = [
     (
         "keys",
-        "`exact_key` names a single lock, but `keys` names several; for several exact keys, call `LockManager::acquire_all`",
+        "`exact_key` names a single lock, but `keys` names several; for several exact keys, remove `exact_key` and `prefix`, and pass each as a `LockKey`, as in `keys = [LockKey::new(first), LockKey::new(second)]`",
     ),
     (
         "combine",

@@ -46,12 +46,19 @@ impl Expansion<'_> {
         let check = (!self.args.allows(Guess::MapEntries))
             .then(|| quote_spanned!(span=> #private::elements_of(&__values).cache_lock_check();));
 
+        let collected = match self.args.prefix {
+            Some(_) => {
+                quote_spanned!(span=> #private::elements_of(&__values).cache_lock_keys(#prefix, __values))
+            }
+            None => quote_spanned!(span=> #private::whole_keys(__values)),
+        };
+
         // Unlike a `let`, a `match` keeps the temporaries of the expression alive.
         quote_spanned! {span=>
             match #keys {
                 __values => {
                     #check
-                    #private::keys(#prefix, __values)
+                    #collected
                 }
             }
         }

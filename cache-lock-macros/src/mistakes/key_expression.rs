@@ -2,11 +2,11 @@
 
 use proc_macro2::{Ident, TokenStream, TokenTree};
 use quote::ToTokens as _;
-use syn::{Expr, ExprLit, Lit, LitStr, ext::IdentExt as _};
+use syn::{Expr, ExprLit, Lit, LitStr, ext::IdentExt as _, spanned::Spanned as _};
 
 use crate::{
     advice::{CHOOSE_KEY, EXISTING_KEY, NEW_KEY},
-    args::Args,
+    args::{Args, lock4j},
     errors::Errors,
     function::Function,
     guess::Guess,
@@ -120,6 +120,11 @@ fn check_collection(keys: &Expr, function: &Function, errors: &mut Errors) {
                 .on(keys, format!("`keys` takes an array, not a tuple; write `keys = [({values})]` if these are the parts of one key, or `keys = [{values}]` if each is a lock of its own"));
         }
         Expr::Array(array) => {
+            if let Some(template) = lock4j::template(array.elems.to_token_stream())
+                && key::names_in_braces(&template).all(|name| function.parameter(name).is_some())
+            {
+                errors.guess(Guess::LiteralKey, keys.span(), lock4j::advice(&template));
+            }
             for value in &array.elems {
                 check_template(value, errors);
             }

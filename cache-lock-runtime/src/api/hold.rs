@@ -40,7 +40,7 @@ use crate::{
 pub fn hold<'a, G: Guards, F: Future>(
     guards: &'a G,
     body: Pin<&'a mut F>,
-) -> impl Future<Output = Result<F::Output, LockError>> {
+) -> impl Future<Output = Result<F::Output, LockError>> + use<'a, G, F> {
     Hold { holder: Holder { guards, started: None }, body }
 }
 
@@ -51,7 +51,7 @@ pub fn hold<'a, G: Guards, F: Future>(
 pub fn hold_to_end<'a, G: Guards, F: Future>(
     guards: &'a G,
     body: Pin<&'a mut F>,
-) -> impl Future<Output = F::Output> {
+) -> impl Future<Output = F::Output> + use<'a, G, F> {
     HoldToEnd { holder: Holder { guards, started: None }, body }
 }
 

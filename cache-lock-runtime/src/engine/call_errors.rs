@@ -21,10 +21,15 @@ impl LockError {
 
     /// Another caller of this manager holds the lock.
     pub(crate) fn contended(key: LockKey, waited: Duration) -> Self {
-        Self::contended_by(Contention::Holder, key, waited)
+        Self::contended_by(Contention::Holder, true, key, waited)
     }
 
-    pub(crate) fn contended_by(cause: Contention, key: LockKey, waited: Duration) -> Self {
+    pub(crate) fn contended_by(
+        cause: Contention,
+        is_here: bool,
+        key: LockKey,
+        waited: Duration,
+    ) -> Self {
         let is_inner = scope::is_in_body();
         Self::Contended {
             key,
@@ -32,6 +37,7 @@ impl LockError {
             no_expiry: false,
             holder: None,
             label: None,
+            is_here,
             cause,
             is_inner,
         }

@@ -24,6 +24,7 @@
 //! protects the table of all flights. No value is cloned or dropped under it, and no waker runs
 //! under it, since that user code may panic or call back.
 
+mod invalidation;
 mod outages;
 mod watchdog;
 
@@ -125,6 +126,8 @@ struct Flight {
     trouble: Mutex<Option<LockError>>,
     /// When a leader first began to compute without the server.
     alone_since: OnceLock<Instant>,
+    /// The flight has left the table early. Its outcome still goes to the callers that had joined.
+    is_invalidated: AtomicBool,
 }
 
 /// Tracks whether a flight has a leader, and wakes its waiters. It holds no user value: a task on
@@ -387,12 +390,15 @@ impl Leader<'_> {
 
         // Another leader has published first. This value must not replace that outcome, or extend
         // the time for which it is kept.
-        if table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
+        let is_invalidated = flight.is_invalidated();
+        if !is_invalidated && table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
             drop(table);
             return value;
         }
 
-        let alone = if let Some(keep) = keep {
+        let alone = if is_invalidated {
+            false
+        } else if let Some(keep) = keep {
             table.serial += 1;
             let slot = (now + keep, table.serial);
             table.kept.insert(slot, id.clone());
@@ -423,12 +429,13 @@ impl Leader<'_> {
         let Caller { flights, flight, id } = self.caller;
         let mut table = flights.table.lock();
 
-        // Another leader is publishing its value. This error must not be kept in its place.
-        if table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
-            return;
+        if !flight.is_invalidated() {
+            // Another leader is publishing its value. This error must not be kept in its place.
+            if table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
+                return;
+            }
+            table.by_id.remove(id);
         }
-
-        table.by_id.remove(id);
         drop(table);
 
         let _ = flight.outcome.set(Err(error));
@@ -448,6 +455,9 @@ impl Drop for Leader<'_> {
         // The lead is freed first, so that a caller that joins after this check needs no wake-up.
         if flights.table.lock().entry(id, flight).is_some_and(|entry| entry.callers > 1) {
             flight.leadership.wake_one(self.driver);
+        } else if flight.is_invalidated() {
+            // The table no longer counts its callers, and a shutdown does not find them.
+            flight.leadership.changed.notify();
         }
     }
 }

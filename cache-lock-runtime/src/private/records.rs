@@ -8,7 +8,7 @@ use crate::types::{
     label,
     owner::{is_kept, is_retainable, process_in},
 };
-pub use crate::types::{namespace::Namespace, shares::Shares};
+pub use crate::types::{namespace::Namespace, owner::Age, shares::Shares};
 
 /// The names of a lock's records.
 #[derive(Clone, Debug)]
@@ -38,6 +38,12 @@ impl RecordNames {
             fence: name.fence_key().to_string(),
             waiting: name.waiting_key().to_string(),
         })
+    }
+
+    /// The record of a single flight's value.
+    #[must_use]
+    pub fn value(&self, version: u32) -> String {
+        LockKey::new(&*self.lock).value_key(version)
     }
 }
 

@@ -4,11 +4,12 @@
 //! size of a value is known only from its reply. So a read names the largest size that it accepts, and
 //! a larger value takes a second request. That limit follows the recent values of the key's prefix.
 //!
-//! A lone read of a value that is probably large is a plain `GET` instead, which spares the server a
-//! copy into Lua.
+//! Lua costs the server several times as much as a command. So a value that probably fits its limit
+//! is read with `GETRANGE`, and a lone read of one that is probably large with `GET`. The script reads
+//! the others, since it also reports the size of a larger value.
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -23,9 +24,13 @@ use super::{
 use crate::{
     store::{
         Pushes, Response, Store as _,
-        values::{StoredValue, ValueName, Values},
+        values::{StoredValue, ValueName, Values, Wanted},
     },
-    types::{error::BackendError, key::LockKey, owner::OwnerToken},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+        owner::OwnerToken,
+    },
     util::clock::Instant,
 };
 
@@ -34,16 +39,17 @@ use crate::{
 const USUAL_LIMIT: usize = 16 * 1024;
 /// The limit of further reads, if the recent values were small.
 const LOWEST_LIMIT: usize = 1024;
-/// Beyond this size, Lua costs the server more than a second request does.
+/// With a higher limit, the small values of a prefix would leave room for too few reads.
 const HIGHEST_LIMIT: usize = 64 * 1024;
 /// This many reads with the usual limit take a quarter of the link's bytes.
 const FEW_READS: usize = 16;
-/// From this size on, `GET` and `PTTL` are faster than the script.
-const LARGE_VALUE: usize = 8 * 1024;
 
 /// A plain `GET` counts as this many bytes until its reply, even if its caller has gone. So at most
 /// two values of any size are ahead of a renewal, and other reads still have room beside one.
 const UNKNOWN_SIZE: usize = BULK_BYTES / 2;
+
+/// What `PTTL` returns for a key without an expiry.
+const NO_EXPIRY: Value = Value::Int(-1);
 
 /// The running reads of a store, and what earlier ones have found. A wrong figure only costs time.
 #[derive(Default)]
@@ -51,6 +57,8 @@ pub(super) struct Reads {
     running: AtomicUsize,
     /// The size of the largest recent value, or 0, by the hash of a prefix.
     sizes: [AtomicUsize; 32],
+    /// The server has refused `GETRANGE`, which the minimal ACL lacks.
+    lacks_range: AtomicBool,
 }
 
 /// Counts as one of the running reads.
@@ -58,6 +66,13 @@ struct Read<'a> {
     reads: &'a Reads,
     others: usize,
     size: &'a AtomicUsize,
+}
+
+/// The first request of a read, with the largest size that it returns.
+enum Method {
+    Get,
+    Range(usize),
+    Script(usize),
 }
 
 impl Reads {
@@ -68,25 +83,27 @@ impl Reads {
 }
 
 impl Read<'_> {
-    /// The largest size that the first request returns. `None` for any size.
-    fn limit(&self) -> Option<usize> {
+    fn method(&self) -> Method {
         let size = self.size.load(Relaxed);
-        if self.others == 0 && size >= LARGE_VALUE {
-            return None;
-        }
-
-        // Values above the highest limit take a second request, so the first need not make room.
-        if size == 0 || size > HIGHEST_LIMIT {
-            return Some(USUAL_LIMIT);
-        }
-
         let lowest = if self.others < FEW_READS { USUAL_LIMIT } else { LOWEST_LIMIT };
-        Some((2 * size).clamp(lowest, HIGHEST_LIMIT))
+        let limit = (2 * size).clamp(lowest, HIGHEST_LIMIT);
+
+        if self.others == 0 && size > USUAL_LIMIT / 2 {
+            Method::Get
+        } else if size == 0 || size > HIGHEST_LIMIT {
+            // A larger value takes a second request, so the first need not make room for it.
+            Method::Script(USUAL_LIMIT)
+        } else if self.reads.lacks_range.load(Relaxed) {
+            Method::Script(limit)
+        } else {
+            Method::Range(limit)
+        }
     }
 
-    /// The figure falls by half at most, since a prefix may have values of several sizes.
+    /// The figure falls slowly, since a prefix may have a few large values among small ones.
     fn found(&self, size: usize) {
-        self.size.store(size.max(self.size.load(Relaxed) / 2), Relaxed);
+        let earlier = self.size.load(Relaxed);
+        self.size.store(size.max(earlier - earlier / 64), Relaxed);
     }
 }
 
@@ -110,16 +127,36 @@ impl RedisStore {
     async fn read_value(
         &self,
         name: &ValueName,
-        limit: Option<usize>,
+        method: Method,
+        wanted: Wanted,
         give_up: Instant,
     ) -> Result<(Value, Value), BackendError> {
         let send = |call| self.call(&name.key, call, give_up);
-        let Some(limit) = limit else {
+        let with_time = async |call| match wanted {
+            Wanted::Text => Ok((send(call).await?, NO_EXPIRY)),
             // The short call goes first, so that a second large value cannot hold it back.
-            let remaining = send(Call::remaining_of_value(name));
-            let (remaining, text) =
-                try_join(remaining, send(Call::get_value(name, UNKNOWN_SIZE))).await?;
-            return Ok((text, remaining));
+            Wanted::TextAndTime => {
+                let remaining = send(Call::remaining_of_value(name));
+                try_join(remaining, send(call)).await.map(|(remaining, text)| (text, remaining))
+            }
+        };
+
+        let limit = match method {
+            Method::Get => return with_time(Call::get_value(name, UNKNOWN_SIZE)).await,
+            Method::Script(limit) => limit,
+            Method::Range(limit) => match with_time(Call::start_of_value(name, limit)).await {
+                // JSON is never empty.
+                Ok((Value::BulkString(text), _)) if text.is_empty() => {
+                    return Ok((Value::Nil, Value::Nil));
+                }
+                Ok((Value::BulkString(text), _)) if text.len() > limit => limit,
+                Ok(replies) => return Ok(replies),
+                Err(error) if is_refusal(&error) => {
+                    self.reads.lacks_range.store(true, Relaxed);
+                    limit
+                }
+                Err(error) => return Err(error),
+            },
         };
 
         let pair = match send(Call::recorded(name, limit)).await? {
@@ -138,15 +175,23 @@ impl RedisStore {
     }
 }
 
+fn is_refusal(error: &BackendError) -> bool {
+    matches!(
+        error.kind(),
+        BackendErrorKind::Denied | BackendErrorKind::Server | BackendErrorKind::Configuration
+    )
+}
+
 impl Values for RedisStore {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
+        wanted: Wanted,
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>> {
         Box::pin(async move {
             let read = self.reads.begin(self.prefix_of(&name.key));
-            let (text, remaining) = self.read_value(name, read.limit(), give_up).await?;
+            let (text, remaining) = self.read_value(name, read.method(), wanted, give_up).await?;
             if text == Value::Nil {
                 return Ok(None);
             }
@@ -176,6 +221,12 @@ impl Values for RedisStore {
                 other => Err(unexpected(&other)),
             }
         })
+    }
+
+    fn delete<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()> {
+        Box::pin(
+            async move { self.call(&name.key, Call::delete_value(name), give_up).await.map(drop) },
+        )
     }
 
     fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {

@@ -26,6 +26,7 @@ use crate::{
     types::{
         error::{LockError, LostReason},
         fence::FencingToken,
+        kind::Contention,
         options::{OnLost, Settings},
         waiter::Refusal,
     },
@@ -119,7 +120,9 @@ where
             (None, Some(error)) => self.since_the_start(error.for_this_task()),
             _ => {
                 log::debug!(%key, ?waited, "single flight contended");
-                LockError::contended(key.clone(), waited)
+                let cause = Contention::Holder;
+                let is_here = self.plan.local || self.manager.queues.is_held_here(key, cause);
+                LockError::contended_by(cause, is_here, key.clone(), waited)
             }
         }
     }
@@ -237,7 +240,7 @@ where
     where
         P: Failures<E>,
     {
-        let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
+        let computed = hold_computation(guard, compute).await?;
         self.settle(leader, computed)
     }
 
@@ -269,4 +272,13 @@ where
         }
         error
     }
+}
+
+/// Runs a computation as the body of its lock.
+async fn hold_computation<R>(
+    guard: &UnfencedGuard,
+    compute: impl AsyncFnOnce(Option<FencingToken>) -> R,
+) -> Result<R, LockError> {
+    guard.lease().body.mark_computation();
+    hold(guard, pin!(compute(guard.fencing_token()))).await
 }

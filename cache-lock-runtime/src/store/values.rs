@@ -13,6 +13,7 @@ pub(crate) trait Values: Send + Sync {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
+        wanted: Wanted,
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>>;
 
@@ -26,8 +27,18 @@ pub(crate) trait Values: Send + Sync {
         give_up: Instant,
     ) -> Response<'a, bool>;
 
+    /// Deletes a recorded value, if there is one.
+    fn delete<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()>;
+
     /// Notifies the other managers that wait for a lock that its value is recorded.
     fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()>;
+}
+
+/// What a read must return. The time may cost another command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    Text,
+    TextAndTime,
 }
 
 /// Names the record of a single flight's value. Each version of a key's value has its own record.
@@ -39,17 +50,8 @@ pub(crate) struct ValueName {
 
 #[cfg(feature = "redis")]
 impl ValueName {
-    /// Returns the Redis key: `room:{room}:result` for version 0, and `room:{room}:v2:result` for
-    /// version 2. Both end in `result`, so no lock can have this name. The digit before that part
-    /// distinguishes it from all unversioned records.
     pub(crate) fn in_redis(&self) -> String {
-        let mut name = self.key.result_key().to_string();
-        if self.version != 0
-            && let Some(end) = name.rfind(':')
-        {
-            name.insert_str(end, &format!(":v{}", self.version));
-        }
-        name
+        self.key.value_key(self.version)
     }
 }
 
@@ -57,6 +59,6 @@ impl ValueName {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredValue {
     pub(crate) text: Vec<u8>,
-    /// The record's remaining lifetime.
+    /// The record's remaining lifetime. It may be `Duration::MAX` if it was not wanted.
     pub(crate) remaining: Duration,
 }

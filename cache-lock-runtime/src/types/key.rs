@@ -152,9 +152,23 @@ impl LockKey {
     }
 
     /// The record of a single flight's value.
-    #[cfg(any(all(feature = "redis", feature = "serde"), test))]
+    #[cfg(any(feature = "redis", test))]
     pub(crate) fn result_key(&self) -> RecordName<'_> {
         RecordName { lock: self.as_str(), suffix: RESULT_SUFFIX }
+    }
+
+    /// Returns `room:{room}:result` for version 0, and `room:{room}:v2:result` for version 2. Both
+    /// end in `result`, so no lock can have this name. The digit before that part distinguishes it
+    /// from all unversioned records.
+    #[cfg(feature = "redis")]
+    pub(crate) fn value_key(&self, version: u32) -> String {
+        let mut name = self.result_key().to_string();
+        if version != 0
+            && let Some(end) = name.rfind(':')
+        {
+            name.insert_str(end, &format!(":v{version}"));
+        }
+        name
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::kind::LockKind;
+use super::{kind::LockKind, owner::Age};
 
 /// The shares of a key that have not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,5 +44,11 @@ impl<'a> Shares<'a> {
         let writer = header.splitn(3, ',').nth(2).filter(|_| now < bar);
 
         Some(Self { kind, holders, limit, writer })
+    }
+
+    /// The age of the oldest share.
+    #[must_use]
+    pub fn age(&self) -> Option<Age> {
+        Age::of(self.holders.iter().map(|(token, _)| *token), None)
     }
 }

@@ -75,10 +75,10 @@ async fn longest_label_gets_pushes_and_fits_the_tickets_of_earlier_releases() {
     let ticket = guard.into_ticket().await.expect("no failure").to_string();
     let (record, _) = ticket.split_once(' ').expect("a record and a key");
     let (host, _) = record["cl0:".len()..].split_once('.').expect("a host");
-    // Elsewhere the host may have 40 bytes, the process ID 10 digits, and the serial number and its
-    // suffix 16 more.
+    // Elsewhere the host may have 40 bytes, the process ID 10 digits, and the serial number, which
+    // has 13 or 14 of its 16 digits, may have a suffix.
     let here = host.len() + std::process::id().to_string().len();
-    assert!(record.len() - here + 40 + 10 + 16 <= 256, "{record}");
+    assert!(record.len() - here + 40 + 10 + 4 <= 256, "{record}");
     assert!(ticket.parse::<LockTicket>().is_ok());
 }
 

@@ -2,18 +2,23 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use cache_lock::{LockOptions, LostReason};
+use cache_lock::{LockError, LockOptions, LostReason};
 use test_support::eventually;
 
 use crate::common::{
     simulated::simulated,
-    store::{PATIENT, TestStore, on_each_store, release},
+    store::{ONCE, PATIENT, TestStore, on_each_store, release},
 };
 
 /// Renewed often, so that the holder soon notices a forced release.
 const WATCHED: LockOptions = PATIENT.expire(Duration::from_millis(600));
 
-on_each_store!(holder_is_found, callee_sees_that_its_lock_is_held, leader_is_followed);
+on_each_store!(
+    holder_is_found,
+    refusal_says_if_the_holder_is_here,
+    callee_sees_that_its_lock_is_held,
+    leader_is_followed
+);
 
 simulated! {
     [redis]: holder_is_not_here_after_another_manager_has_taken_over;
@@ -41,6 +46,30 @@ async fn holder_is_found(store: TestStore) {
             server.cli(&["SET", "job", foreign]);
             let holder = here.holder("job").await.expect("no failure").expect("it is held");
             assert_eq!((holder.process, holder.remaining), (None, None), "{foreign:?}");
+        }
+    }
+}
+
+async fn refusal_says_if_the_holder_is_here(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
+    let _guard = here.acquire("job", &PATIENT).await.expect("free");
+    let mut keys = vec!["job"];
+    let _reader = if store.is_quorum() {
+        None
+    } else {
+        keys.push("page");
+        Some(here.acquire_read("page", &PATIENT).await.expect("free"))
+    };
+
+    for key in keys {
+        for (locks, expected) in [(&here, true), (&there, false)] {
+            let error = locks.acquire(key, &ONCE).await.expect_err("it is held");
+            let LockError::Contended { is_here, .. } = error else { panic!("{error}") };
+            assert_eq!(
+                [is_here, error.to_string().contains("this process")],
+                [expected; 2],
+                "{error}"
+            );
         }
     }
 }

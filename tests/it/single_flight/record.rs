@@ -143,13 +143,15 @@ async fn round_trips_are_those_of_docs() {
     let work = Work::that_is_done();
     call(locks.clone(), RECORDED, work.clone()).await.expect("no error");
 
-    // Counts the scripts that the callers send, and the GETs, including those in scripts.
+    // Counts the requests except for the plain SET, and the reads, including those in scripts.
     let cost = async |options, callers: usize| {
         server.cli(&["CONFIG", "RESETSTAT"]);
         let calls: Vec<_> = (0..callers).map(|_| calling(&locks, options, &work)).collect();
         let (values, _) = sorted(&all(calls).await);
         assert_eq!(values.len(), callers);
-        (server.calls("evalsha") + server.calls("eval"), server.calls("get"))
+
+        let ranges = server.calls("getrange");
+        (server.calls("evalsha") + server.calls("eval") + ranges, server.calls("get") + ranges)
     };
     assert_eq!(cost(RECORDED, 100).await, (1, 1));
     assert_eq!(cost(RECORDED.stale(Duration::from_secs(60)), 100).await, (1, 1));

@@ -21,6 +21,7 @@ use crate::common::{
 
 simulated! {
     alone:
+        dropped_computation_warns_only_if_it_is_not_repeatable,
         process_computes_once_for_its_callers_in_an_outage,
         known_outage_delays_no_key,
         flight_returns_to_normal_after_the_outage,
@@ -265,4 +266,21 @@ async fn drain_waits_for_a_computation_without_the_server() {
     };
     assert_eq!(tokio::join!(biased; locks.drain(ms(25_000)), finish).0, 0);
     assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+}
+
+async fn dropped_computation_warns_only_if_it_is_not_repeatable() {
+    let log = Log::record();
+
+    for (options, warnings) in [(super::LOCKED.repeatable(), 0), (super::LOCKED, 1)] {
+        let work = Work::that_waits();
+        let locks = LockManager::in_memory();
+        drop(super::calling(&locks, options, &work));
+        sleep(ms(10)).await;
+
+        assert_eq!(work.begun(), 1);
+        assert_eq!(
+            log.matching(|record| record.message().contains("dropped before its end")).len(),
+            warnings
+        );
+    }
 }

@@ -22,7 +22,8 @@ simulated! {
         cancelled_reads_delay_no_renewal,
         known_size_takes_one_round_trip,
         many_small_values_take_few_round_trips,
-        user_without_strlen_reads_each_size;
+        user_with_the_minimal_rights_reads_each_size,
+        value_that_outgrows_its_limit_is_read_whole;
 }
 
 const RECORDED: SingleFlight<Recorded> =
@@ -124,7 +125,8 @@ async fn round_trips(calls: impl Future) -> u128 {
 }
 
 async fn known_size_takes_one_round_trip() {
-    for (size, callers) in [(10, 1), (30_000, 1), (1_000_000, 1), (30_000, 16)] {
+    // Eight such values fit into the bytes that the link allows in flight.
+    for (size, callers) in [(10, 1), (30_000, 1), (1_000_000, 1), (30_000, 8)] {
         let server = RedisServer::start();
         let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
         let locks = connect(&server, link.port()).await;
@@ -147,15 +149,42 @@ async fn many_small_values_take_few_round_trips() {
     assert!(taken <= 3, "{taken}");
 }
 
-async fn user_without_strlen_reads_each_size() {
+async fn user_with_the_minimal_rights_reads_each_size() {
     let minimum = "resetchannels ~page:* +eval +evalsha +set +get +del +pttl +pexpire +time";
     let server = RedisServer::builder().user("app", "word", minimum).start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
 
     for (page, size) in [10, 30_000, 1_000_000].into_iter().enumerate() {
         write(locks.clone(), page, size).await;
-        for _ in 0..2 {
+        for _ in 0..4 {
             read(locks.clone(), page, size).await;
         }
     }
+
+    let stats = server.cli(&["INFO", "commandstats"]);
+    let ranges = stats.lines().find(|line| line.starts_with("cmdstat_getrange"));
+    assert!(
+        ranges.is_some_and(|line| line.contains("rejected_calls=1,")),
+        "it is tried once: {stats}"
+    );
+}
+
+/// After a small value, the limit is 16 KiB. JSON adds two quotes.
+async fn value_that_outgrows_its_limit_is_read_whole() {
+    let server = RedisServer::start();
+
+    for (page, size) in (1..).zip([16_381, 16_382, 16_383, 16_384, 100_000]) {
+        let locks = connect(&server, server.port()).await;
+        write(locks.clone(), 0, 10).await;
+        write(locks.clone(), page, size).await;
+
+        read(locks.clone(), 0, 10).await;
+
+        // With `stale`, no second read can hide a value that was cut off.
+        let compute = async || Err::<String, _>("it is not recorded");
+        let options = RECORDED.stale(ms(1));
+        let value = locks.single_flight(format!("page:{page}"), &options, compute).await;
+        assert_eq!(value.expect("it is recorded").len(), size);
+    }
+    assert!(server.calls("getrange") >= 5);
 }

@@ -49,12 +49,13 @@ async fn one_refreshes_and_others_do_not_wait(store: TestStore) {
     }
 
     // A caller knows without a lock request that its own process is refreshing the value.
-    let scripts = || store.server().map_or(0, |server| server.calls("evalsha"));
-    let before = scripts();
+    let requests =
+        || store.server().map_or(0, |server| server.calls("evalsha") + server.calls("getrange"));
+    let before = requests();
     let start = Instant::now();
     assert_eq!(call(here.clone(), STALE, work.clone()).await.ok(), Some(1));
     assert_eq!(start.elapsed(), round_trip(&store));
-    assert_eq!(scripts() - before, u64::from(store.server().is_some()));
+    assert_eq!(requests() - before, u64::from(store.server().is_some()));
     work.let_go();
     assert_eq!(refreshing.await.expect("no panic").ok(), Some(2));
 
@@ -126,7 +127,7 @@ async fn late_refresh_gets_new_value() {
     let work = Work::that_waits();
     recorded(&here, &work).await;
 
-    // Load the script and open a connection.
+    // Opens a connection, and shows each manager the value's size.
     for locks in [&here, &late] {
         let fresh = RECORDED.stale(Duration::from_secs(60));
         assert_eq!(call(locks.clone(), fresh, work.clone()).await.ok(), Some(1));
@@ -135,9 +136,9 @@ async fn late_refresh_gets_new_value() {
     work.let_go();
 
     proxy.set(Direction::Replies, Fault::Hold);
-    let before = server.calls("evalsha");
+    let before = server.calls("getrange");
     let refreshing = tokio::spawn(call(late, STALE, work.clone()));
-    eventually("it has looked", || server.calls("evalsha") > before).await;
+    eventually("it has looked", || server.calls("getrange") > before).await;
     assert_eq!(call(here, STALE, work.clone()).await.ok(), Some(2));
 
     proxy.set(Direction::Replies, Fault::Pass);

@@ -140,8 +140,12 @@ pub(crate) async fn admit(
 
     manager.counts.contended(key, settings.timeout);
     log::debug!(%key, %limit, "too many waiters");
-    let error =
-        LockError::contended_by(Contention::MaxWaiters(limit), key.clone(), started.elapsed());
+    let error = LockError::contended_by(
+        Contention::MaxWaiters(limit),
+        false,
+        key.clone(),
+        started.elapsed(),
+    );
 
     // A caller that retries at once must not keep the holder from running.
     share_thread().await;

@@ -22,6 +22,7 @@ use crate::{
     types::{
         error::{BackendError, LockError},
         key::LockKey,
+        kind::Contention,
         options::Settings,
         waiter::{Refusal, Waiter},
     },
@@ -132,11 +133,15 @@ impl<'a> AcquireCall<'a> {
                     manager.counts.contended(key, self.settings.timeout);
                 }
 
+                // A lease stays valid here until a renewal finds that another process has its lock.
+                let is_elsewhere = cause == Contention::Holder && holder.is_some();
+
                 log::debug!(%key, ?waited, "lock contended");
                 Err(LockError::Contended {
                     key: key.clone(),
                     waited,
                     no_expiry,
+                    is_here: !is_elsewhere && manager.queues.is_held_here(key, cause),
                     holder,
                     label,
                     cause,

@@ -29,6 +29,16 @@ pub struct Holder {
     /// The time until the lease expires, unless it is extended. `None` if the key has no expiry.
     /// On a quorum, it is an upper bound.
     pub remaining: Option<Duration>,
+    /// How long the holder has had the lock; for a shared lock, the oldest holder. The overlapping
+    /// readers of a manager count as one holder. `None` if the
+    /// record does not say, as for another library's lock.
+    ///
+    /// It comes from the wall clocks of the holder and this process, so it is as accurate as they
+    /// agree.
+    pub age: Option<Duration>,
+    /// Whether `age` is only an upper bound, which counts from the start of the holder's wait. The
+    /// server stores the end of a wait only for a holder with a fencing token.
+    pub age_includes_wait: bool,
     /// Whether a caller of this manager holds the lock.
     pub is_here: bool,
     /// Whether the lock is held alone, by readers, or with permits.
@@ -64,10 +74,12 @@ impl LockManager {
         let key = key.into();
         let found = self.find(&key).await?;
 
-        Ok(found.map(|FoundRecord { process, label, remaining, kind, count, token }| Holder {
+        Ok(found.map(|FoundRecord { process, label, remaining, age, kind, count, token }| Holder {
             process,
             label,
             remaining,
+            age: age.map(|age| age.time),
+            age_includes_wait: age.is_some_and(|age| age.includes_wait),
             is_here: self.core.queues.holds(&key, kind, &String::from_utf8_lossy(&token)),
             kind,
             count,
@@ -79,10 +91,10 @@ impl LockManager {
     /// The lock goes to the next waiter, or becomes free. The call returns a fencing token greater
     /// than the holder's, or `None` if the lock was free or changed holders during the call.
     ///
-    /// **The holder keeps running** until it learns of the loss. A manager that listens for
-    /// notifications learns at once. Any other learns at its next renewal (within a third of
-    /// `expire`), or when its lease expires if renewal is off. To reject its writes, raise the
-    /// fence of the protected resource to the returned token. See `docs/fencing.md`.
+    /// **The holder keeps running** until it learns of the loss. That can take until its next
+    /// renewal, which is up to a third of `expire`, or until its lease expires if renewal is off. To
+    /// reject its writes, raise the fence of the protected resource to the returned token. See
+    /// `docs/fencing.md`.
     ///
     /// # Errors
     /// The same as [`holder`](Self::holder).

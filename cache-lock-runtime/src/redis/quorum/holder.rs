@@ -9,7 +9,7 @@ use super::Quorum;
 use crate::{
     redis::{
         node::{failure::unexpected, link::Priority},
-        wire::{call::Call, reply::read_record},
+        wire::call::Call,
     },
     store::FoundRecord,
     types::{
@@ -97,12 +97,7 @@ impl Quorum {
     ) -> Result<Option<FoundRecord>, BackendError> {
         let members = &self.members;
         let read = |server: usize| async move {
-            let reply =
-                members.links[server].call(Call::find(key), Priority::Acquisition, give_up).await;
-            let found = reply.and_then(|reply| match reply.value {
-                Value::Nil => Ok(None),
-                value => read_record(&value).map(Some).ok_or_else(|| unexpected(&value)),
-            });
+            let found = members.links[server].find(key, give_up).await;
             found.map_err(|error| members.locate(server, error))
         };
 

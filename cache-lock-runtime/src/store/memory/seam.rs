@@ -17,7 +17,7 @@ use crate::{
 };
 #[cfg(feature = "serde")]
 use crate::{
-    store::values::{StoredValue, ValueName, Values},
+    store::values::{StoredValue, ValueName, Values, Wanted},
     types::owner::OwnerToken,
 };
 
@@ -158,6 +158,7 @@ impl Values for MemoryStore {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
+        _: Wanted,
         _: Instant,
     ) -> Response<'a, Option<StoredValue>> {
         self.respond(|| self.recorded(name))
@@ -172,6 +173,10 @@ impl Values for MemoryStore {
         _: Instant,
     ) -> Response<'a, bool> {
         self.respond(|| self.record(name, token, text, lifetime))
+    }
+
+    fn delete<'a>(&'a self, name: &'a ValueName, _: Instant) -> Response<'a, ()> {
+        self.respond(|| self.delete_value(name))
     }
 
     /// The waiters need no notification, since their turns take no time.

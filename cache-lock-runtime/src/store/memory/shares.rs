@@ -9,7 +9,7 @@ use crate::{
         fence::TokenRange,
         kind::{Contention, Lane},
         label::Label,
-        owner::OwnerToken,
+        owner::{Age, OwnerToken},
     },
     util::clock::Instant,
 };
@@ -30,6 +30,7 @@ pub(super) struct Shares {
 
 struct Share {
     token: OwnerToken,
+    since: Instant,
     ends: Instant,
     label: Option<Label>,
 }
@@ -64,8 +65,12 @@ impl Shares {
     ) -> AcquireResponse {
         let mut count = 0;
         for (token, expire) in request.tokens().take(room) {
-            let share =
-                Share { token: token.clone(), ends: sent_at + expire, label: label.clone() };
+            let share = Share {
+                token: token.clone(),
+                since: sent_at,
+                ends: sent_at + expire,
+                label: label.clone(),
+            };
             if !self.add(share) {
                 break;
             }
@@ -151,12 +156,16 @@ impl Shares {
     }
 
     pub(super) fn found(&self, now: Instant) -> Option<FoundRecord> {
-        let Share { token, ends, label } = self.holders.iter().max_by_key(|share| share.ends)?;
+        let Share { token, ends, label, .. } =
+            self.holders.iter().max_by_key(|share| share.ends)?;
+        let since = self.holders.iter().map(|share| share.since).min()?;
+
         Some(FoundRecord {
             token: NAME.to_vec(),
             process: None,
             label: label.as_deref().cloned(),
             remaining: Some(*ends - now),
+            age: Some(Age { time: now - since, includes_wait: false }),
             kind: token.lane().kind(),
             count: self.holders.len(),
         })

@@ -50,6 +50,10 @@ impl MemoryStore {
         is_held
     }
 
+    pub(crate) fn delete_value(&self, name: &ValueName) {
+        self.records.lock().values.remove(name);
+    }
+
     /// Returns the number of recorded values that have not been removed yet. For this project's
     /// tests.
     #[doc(hidden)]
@@ -61,10 +65,15 @@ impl MemoryStore {
 
 impl Values {
     fn insert(&mut self, name: &ValueName, ends: Instant, text: Arc<str>) {
-        if let Some((earlier, _)) = self.by_name.insert(name.clone(), (ends, text)) {
-            self.ends.remove(&(earlier, name.clone()));
-        }
+        self.remove(name);
+        self.by_name.insert(name.clone(), (ends, text));
         self.ends.insert((ends, name.clone()));
+    }
+
+    fn remove(&mut self, name: &ValueName) {
+        if let Some((ends, _)) = self.by_name.remove(name) {
+            self.ends.remove(&(ends, name.clone()));
+        }
     }
 
     fn remove_ended(&mut self, now: Instant) {

@@ -104,7 +104,7 @@ fn tickets() {
 #[test]
 fn records() {
     let found =
-        |record: &str, left| read_record(&Value::Array(vec![bulk(record), Value::Int(left)]));
+        |record: &str, left| read_record(&Value::Array(vec![bulk(record), Value::Int(left)]), None);
 
     for_seeds(SEEDS, |random| {
         let [first, last, writer] = [(); 3].map(|()| token(random));

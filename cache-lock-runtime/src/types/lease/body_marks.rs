@@ -11,6 +11,7 @@ pub(crate) struct BodyMarks {
     is_suspended: AtomicBool,
     has_used_token: AtomicBool,
     has_fenced: AtomicBool,
+    is_computation: AtomicBool,
     /// The end of the lock delay in nanoseconds, or 0 if no body was cut off.
     delay_end: AtomicU64,
     is_delayed: AtomicBool,
@@ -42,6 +43,16 @@ impl BodyMarks {
     /// Whether the body has called `fenced` or `transaction`.
     pub(crate) fn has_fenced(&self) -> bool {
         self.has_fenced.load(Relaxed)
+    }
+
+    pub(crate) fn mark_computation(&self) {
+        self.is_computation.store(true, Relaxed);
+    }
+
+    /// Whether the body computes the value of a single flight.
+    #[cfg(feature = "serde")]
+    pub(crate) fn is_computation(&self) -> bool {
+        self.is_computation.load(Relaxed)
     }
 
     /// Requests that the lock is not released before `end`.

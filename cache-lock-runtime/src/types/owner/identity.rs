@@ -1,6 +1,6 @@
 //! The name of a manager, and the randomness that makes its tokens unique.
 
-use std::{hash::BuildHasher, process};
+use std::{hash::BuildHasher, process, time::Duration};
 
 use crate::{
     types::label::{self, Label},
@@ -39,7 +39,12 @@ impl Identity {
     /// An unguessable number. `serial` differs for each call.
     pub(super) fn fresh(&self, entropy: &Entropy, serial: u64) -> u64 {
         // One array, so one call of the hasher: each call costs as much as 16 bytes.
-        self.random.hash_one([self.seed, entropy.random, entropy.time, u128::from(serial)])
+        self.random.hash_one([
+            self.seed,
+            entropy.random,
+            entropy.time.as_nanos(),
+            u128::from(serial),
+        ])
     }
 }
 
@@ -47,15 +52,15 @@ impl Identity {
 /// clock's nanoseconds in case the kernel has not noticed the cloning.
 pub(super) struct Entropy {
     random: u128,
-    /// In nanoseconds.
-    time: u128,
+    /// Since the Unix epoch.
+    pub(super) time: Duration,
 }
 
 impl Entropy {
     pub(super) fn new() -> Self {
         // If the kernel has no randomness, the seed and the clock remain.
         let random = random().unwrap_or_default();
-        let time = clock::since_epoch().as_nanos();
+        let time = clock::since_epoch();
         Self { random, time }
     }
 }

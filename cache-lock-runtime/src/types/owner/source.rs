@@ -10,6 +10,7 @@ use std::{
 };
 
 use super::{
+    age::Timing,
     identity::{Entropy, Identity},
     record::{NOTIFYING, RETAINABLE, SHARE, SILENT, VOTE},
     token::{Issued, OwnerToken, Purpose, Register, TokenForm, Written},
@@ -24,7 +25,6 @@ const WITHOUT_LISTS: u8 = 4;
 
 #[derive(Debug)]
 pub(crate) struct TokenSource {
-    serial: AtomicU64,
     /// The store is a server, so tokens need a text form.
     shared: bool,
     register: Arc<Register>,
@@ -72,7 +72,7 @@ impl TokenSource {
 
     /// The tokens of a store in this process's memory.
     pub(crate) fn local() -> Self {
-        Self { serial: AtomicU64::new(0), shared: false, register: Arc::default(), label: None }
+        Self { shared: false, register: Arc::default(), label: None }
     }
 
     #[cfg(feature = "redis")]
@@ -88,22 +88,22 @@ impl TokenSource {
 
     #[cfg(test)]
     pub(crate) fn next(&self) -> OwnerToken {
-        self.next_with(Purpose::Exclusive)
+        self.next_with(Purpose::Exclusive, Timing::Waits)
     }
 
     /// Creates a token for which no other manager joins the waiting list.
     pub(crate) fn next_silent(&self) -> OwnerToken {
-        self.next_with_prefix(SILENT, Purpose::Exclusive)
+        self.next_with_prefix(SILENT, Purpose::Exclusive, Timing::AtOnce)
     }
 
     /// Creates a token that has never been used.
-    pub(crate) fn next_with(&self, purpose: Purpose) -> OwnerToken {
+    pub(crate) fn next_with(&self, purpose: Purpose, timing: Timing) -> OwnerToken {
         let is_silent = self.register.silent.load(Ordering::Relaxed) != 0;
         let prefix = if is_silent { SILENT } else { NOTIFYING };
-        self.next_with_prefix(prefix, purpose)
+        self.next_with_prefix(prefix, purpose, timing)
     }
 
-    fn next_with_prefix(&self, prefix: &str, purpose: Purpose) -> OwnerToken {
+    fn next_with_prefix(&self, prefix: &str, purpose: Purpose, timing: Timing) -> OwnerToken {
         /// Shared by all managers, since two of them may use one store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
 
@@ -112,11 +112,10 @@ impl TokenSource {
             return OwnerToken(TokenForm::Local(number, purpose));
         }
 
-        let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        OwnerToken(TokenForm::Written(self.write(serial, prefix, purpose)))
+        OwnerToken(TokenForm::Written(self.write(prefix, purpose, timing)))
     }
 
-    fn write(&self, serial: u64, prefix: &str, purpose: Purpose) -> Arc<Written> {
+    fn write(&self, prefix: &str, purpose: Purpose, timing: Timing) -> Arc<Written> {
         // This makes a system call, so it comes before the mutex.
         let entropy = Entropy::new();
 
@@ -125,12 +124,15 @@ impl TokenSource {
             issued.retire_name();
         }
 
+        let serial = timing.serial_after(issued.last_serial, entropy.time);
+        issued.last_serial = serial;
+
         let identity = issued.identity(self);
         // The serial number makes the token unique in this manager, and the random part among all
         // managers.
         let random = identity.fresh(&entropy, serial);
 
-        let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
+        let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 40);
         let _ = write!(text, "{prefix}:{}:{random:016x}{serial:x}", identity.manager);
         let _ = match purpose {
             Purpose::Exclusive

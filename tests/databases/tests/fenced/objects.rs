@@ -1,5 +1,5 @@
 //! G2 in an object store: a stale holder replaces nothing, with the function that `docs/fencing.md`
-//! has.
+//! links to.
 
 use std::{error::Error, sync::Arc, time::Duration};
 

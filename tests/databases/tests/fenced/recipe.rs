@@ -1,4 +1,4 @@
-//! A sale in a fenced transaction, and what docs/fencing.md#transactions says about it.
+//! A sale in a fenced transaction, and what docs/guide/fencing.md says about it.
 
 use std::{mem, time::Duration};
 

@@ -35,8 +35,19 @@ impl Call {
         Self::on_value("GET", name).of_value(size)
     }
 
+    /// Like [`recorded`](Self::recorded), but without a script. A larger value is cut off one byte
+    /// after `largest`, and a missing one is empty.
+    pub(crate) fn start_of_value(name: &ValueName, largest: usize) -> Self {
+        let command = redis::cmd("GETRANGE").arg(name.in_redis()).arg(0).arg(largest).take();
+        Self { first_key: Some(1), ..Self::plain(command) }.of_value(largest / 4)
+    }
+
     pub(crate) fn remaining_of_value(name: &ValueName) -> Self {
         Self::on_value("PTTL", name).of_value(0)
+    }
+
+    pub(crate) fn delete_value(name: &ValueName) -> Self {
+        Self::on_value("DEL", name)
     }
 
     pub(crate) fn announce(key: &LockKey) -> Self {

@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 
 use super::*;
 use crate::{
-    protocol::messages::RequestKind, redis::wire::reply::read_missed_pass, types::owner::Purpose,
+    protocol::messages::RequestKind,
+    redis::wire::reply::read_missed_pass,
+    types::owner::{Purpose, Timing},
 };
 
 const STEPS: usize = 400;
@@ -87,7 +89,7 @@ fn replay(
         let mut real = |token: Token| {
             let sources = &sources[usize::from(token.manager)];
             let purpose = if config.retains > 0 { Purpose::Retainable } else { Purpose::Exclusive };
-            tokens.entry(token).or_insert_with(|| sources.next_with(purpose)).clone()
+            tokens.entry(token).or_insert_with(|| sources.next_with(purpose, Timing::Waits)).clone()
         };
 
         // Later steps make older requests, so that each goes ahead of all members.

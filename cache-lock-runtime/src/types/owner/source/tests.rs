@@ -37,7 +37,8 @@ fn copies_of_an_idle_manager_make_different_tokens() {
     drop(tokens.next());
     let copy = || {
         let copy = TokenSource::new();
-        copy.serial.store(tokens.serial.load(Ordering::Relaxed), Ordering::Relaxed);
+        // Ahead of the clock, so that both copies get the same serial numbers.
+        copy.register.issued.lock().last_serial = 1 << 60;
         copy.register.issued.lock().identity.clone_from(&tokens.register.issued.lock().identity);
         Arc::new(copy)
     };
