@@ -265,10 +265,26 @@ fn each_page_has_one_title() {
     }
 }
 
+/// The words of the pages in `docs` whose paths pass the filter.
+fn words(is_counted: impl Fn(&str) -> bool) -> usize {
+    let docs = Path::new(ROOT).join("docs");
+    let is_counted = |path: &Path| {
+        path.strip_prefix(&docs).is_ok_and(|path| is_counted(&path.to_string_lossy()))
+    };
+
+    let pages = files("md").filter(|(path, _)| is_counted(path));
+    pages.map(|(_, text)| text.split_whitespace().count()).sum()
+}
+
 #[test]
-fn guide_can_be_read_in_one_sitting() {
-    let pages =
-        files("md").filter(|(path, _)| path.starts_with(Path::new(ROOT).join("docs/guide")));
-    let words: usize = pages.map(|(_, text)| text.split_whitespace().count()).sum();
-    assert!((1..=8000).contains(&words), "the guide has {words} words");
+fn manual_stays_short() {
+    let readme = read("README.md").split_whitespace().count();
+    let guide = words(|path| path.starts_with("guide"));
+    assert!(
+        guide > 0 && readme + guide <= 7000,
+        "the README has {readme} words, the guide {guide}"
+    );
+
+    let manual = words(|path| !path.starts_with("internals") && !path.starts_with("benchmarks"));
+    assert!(manual <= 22_000, "the manual has {manual} words");
 }

@@ -76,10 +76,12 @@ impl IntoResponse for Refusal {
             // The body has not started. The error names servers, so the client must not see it.
             Self::Lock(error) => {
                 eprintln!("{error}");
-                let text = "reservations are unavailable\n";
-                match error.is_retryable() {
-                    true => (StatusCode::SERVICE_UNAVAILABLE, again, text).into_response(),
-                    false => (StatusCode::SERVICE_UNAVAILABLE, text).into_response(),
+                if error.is_retryable() || matches!(error, LockError::ShutDown) {
+                    let text = "reservations are unavailable\n";
+                    (StatusCode::SERVICE_UNAVAILABLE, again, text).into_response()
+                } else {
+                    (StatusCode::INTERNAL_SERVER_ERROR, "the reservation has failed\n")
+                        .into_response()
                 }
             }
         }

@@ -357,9 +357,10 @@ impl BookingError {
             Self::Lock(error) if error.is_contended() => ApiError::Locked,
             // The section may already have sent its write to the database.
             Self::Lock(error) if error.is_lost() => ApiError::OutcomeOpen(write),
-            Self::Lock(LockError::Backend { .. } | LockError::ShutDown) => ApiError::Unavailable,
+            Self::Lock(LockError::ShutDown) => ApiError::Unavailable,
+            Self::Lock(error) if error.is_retryable() => ApiError::Unavailable,
             Self::Lock(error) => {
-                tracing::error!(error = ?error.to_string(), "a lock was used wrongly");
+                tracing::error!(error = ?error.to_string(), "a lock has failed, and a retry cannot help");
                 ApiError::Internal
             }
             Self::Busy => ApiError::Busy,

@@ -5,6 +5,7 @@ mod sale;
 use std::{env, io, time::Duration};
 
 use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
 use axum::{Router, http::StatusCode, routing::put};
 use cache_lock::{FenceError, LockError, LockManager};
 use mongodb::bson::{Document, doc};
@@ -17,23 +18,34 @@ enum Error {
     Lock(#[from] LockError),
     #[error(transparent)]
     Database(#[from] mongodb::error::Error),
-    /// The next chapter uses this.
     #[error(transparent)]
     Fence(#[from] FenceError),
 }
 
-async fn order(State(db): State<Database>, Path((item, id)): Path<(i32, String)>) -> StatusCode {
-    match sale::buy(db, item, format!("{item}/{id}")).await {
-        Ok(true) => StatusCode::OK,
-        Ok(false) => StatusCode::CONFLICT,
-        Err(Error::Lock(error)) if !error.may_have_taken_effect() => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
-        Err(error) => {
-            eprintln!("order {id} may or may not have been placed: {error}");
-            StatusCode::INTERNAL_SERVER_ERROR
-        }
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        // The text may name servers, so it goes to the log and not to the client.
+        eprintln!("a request has failed: {self}");
+
+        let status = match self {
+            Self::Lock(error) if error.may_have_taken_effect() => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Lock(error) if error.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Lock(LockError::ShutDown) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Lock(LockError::InvalidKey { .. } | LockError::InvalidSet { .. }) => {
+                StatusCode::BAD_REQUEST
+            }
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        status.into_response()
     }
+}
+
+async fn order(
+    State(db): State<Database>,
+    Path((item, id)): Path<(i32, String)>,
+) -> Result<StatusCode, Error> {
+    let is_placed = sale::buy(db, item, format!("{item}/{id}")).await?;
+    Ok(if is_placed { StatusCode::OK } else { StatusCode::CONFLICT })
 }
 
 #[tokio::main]

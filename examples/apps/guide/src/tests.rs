@@ -1,8 +1,10 @@
 //! Each version of the sale keeps stock and orders consistent while clients retry and disconnect.
 
 mod combined;
-mod fenced;
 mod late_writes;
+mod responses;
+mod seats;
+mod seats_in_use;
 
 use cache_lock::LockManager;
 use mongodb::bson::{Bson, Document, doc};
@@ -78,13 +80,8 @@ where
 }
 
 #[tokio::test]
-async fn sale_of_the_web_service() {
-    check(sale::buy).await;
-}
-
-#[tokio::test]
 async fn fenced_sale() {
-    check(fenced::buy).await;
+    check(sale::buy).await;
 }
 
 #[tokio::test]

@@ -15,10 +15,9 @@ mod attribute {}
 
 /// Pages whose listings are whole programs.
 #[cfg(doctest)]
-#[doc = include_str!("../../../../docs/combine.md")]
 #[doc = include_str!("../../../../docs/guide/errors.md")]
 #[doc = include_str!("../../../../docs/guide/first-lock.md")]
-#[doc = include_str!("../../../../docs/kinds.md")]
+#[doc = include_str!("../../../../docs/manager.md")]
 #[doc = include_str!("../../../../docs/migrating.md")]
 #[doc = include_str!("../../../../docs/recipes.md")]
 #[doc = include_str!("../../../../docs/redis/sentinel.md")]

@@ -54,7 +54,9 @@ async fn handler(order: u32, charge: impl AsyncFn()) -> u16 {
     match pay(order, charge).await {
         Ok(()) => 200,
         Err(error) if error.may_have_taken_effect() => 500,
-        Err(_) => 503,
+        Err(LockError::ShutDown) => 503,
+        Err(error) if error.is_retryable() => 503,
+        Err(_) => 500,
     }
 }
 

@@ -5,7 +5,7 @@ use mongodb::bson::{Document, doc};
 use mongodb::{Client, Database};
 use test_support::{MongoServer, Trial, fail_each_write, leave_out};
 
-use super::{combined, fenced};
+use super::combined;
 use crate::{Error, sale};
 
 /// The state after two buyers have competed for the last unit of an item.
@@ -15,7 +15,6 @@ struct Books {
     orders: Vec<String>,
     /// The orders whose buyers were told that they are placed.
     confirmed: Vec<String>,
-    has_failed_call: bool,
 }
 
 async fn compete<F>(trial: Trial, buy: fn(Database, i32, String) -> F) -> Books
@@ -40,8 +39,7 @@ where
 
     let found = items.find_one(doc! { "_id": item }).await.expect("MongoDB runs");
     let stock = found.expect("the item exists").get_i32("stock").expect("it is a number");
-    let has_failed_call = first.is_err();
-    let mut books = Books { stock, orders: Vec::new(), confirmed: Vec::new(), has_failed_call };
+    let mut books = Books { stock, orders: Vec::new(), confirmed: Vec::new() };
 
     for (id, is_confirmed) in ids.into_iter().zip([first.unwrap_or(false) || retry, rival]) {
         let stored = db.collection::<Document>("orders").find_one(doc! { "_id": &id }).await;
@@ -56,16 +54,6 @@ where
     books
 }
 
-/// The guide says that this version may lose a unit if a write fails.
-fn assert_not_oversold(books: &Books) {
-    if !books.has_failed_call {
-        return assert_sold_once(books);
-    }
-
-    assert!(books.orders.len() <= 1, "{books:?}");
-    assert!(books.confirmed.iter().all(|id| books.orders.contains(id)), "{books:?}");
-}
-
 fn assert_sold_once(books: &Books) {
     assert_eq!((books.stock, books.orders.len()), (0, 1), "{books:?}");
     assert_eq!(books.confirmed, books.orders);
@@ -77,11 +65,9 @@ async fn no_version_oversells() {
         return leave_out("transactions need mongod");
     };
 
-    let plain = async |trial| assert_not_oversold(&compete(trial, sale::buy).await);
-    let fenced = async |trial| assert_sold_once(&compete(trial, fenced::buy).await);
+    let fenced = async |trial| assert_sold_once(&compete(trial, sale::buy).await);
     let combined = async |trial| assert_sold_once(&compete(trial, combined::buy).await);
 
-    fail_each_write(&mongo, 8, plain).await;
     fail_each_write(&mongo, 8, fenced).await;
     fail_each_write(&mongo, 8, combined).await;
 }

@@ -84,7 +84,7 @@ pub struct Options {
     pub servers: Servers,
 
     /// Aborts the first worker process as soon as one of its purchases completes this step.
-    #[arg(long, value_enum, hide = true)]
+    #[arg(long, value_enum)]
     pub crash_after: Option<Step>,
 
     /// Runs as a worker process, which reads its job from standard input.
