@@ -236,7 +236,11 @@ async fn sale_goes_on_behind_a_long_queue_for_the_pool() {
         time::sleep(Duration::from_millis(100)).await;
     };
 
-    shop.relay.set_rule(|_| Fate::IsLost);
+    // The drop makes the pool connect again, and a lost handshake would block it for good.
+    shop.relay.set_rule(|request| {
+        let is_purchase = request.contains("findAndModify") && !is_probe_request(request);
+        if is_purchase { Fate::IsLost } else { Fate::Passes }
+    });
     shop.commands.take();
     tokio::select! {
         written = shop.buy() => panic!("{written:?}"),
