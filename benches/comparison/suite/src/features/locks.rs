@@ -12,6 +12,8 @@ use redis::{Cmd, Script};
 use super::{Bench, Clients, Done, ROUND, empty, ensure, grouped, micros_since, new_token, repeat};
 use crate::Error;
 
+type BlockingCall = fn(&Clients) -> Done;
+
 pub(super) const RELEASE_TEXT: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 
@@ -53,7 +55,7 @@ pub(super) async fn measure(bench: &mut Bench<'_>) -> Done {
     let in_body = async |clients: &_| repeat(clients, 1, lock_in_body).await;
     bench.add(("a lock".to_owned(), "the attribute"), empty, in_body, alone).await?;
 
-    let blocking: [(_, fn(&Clients) -> Done); 2] =
+    let blocking: [(_, BlockingCall); 2] =
         [("the manager", block_on_manager), ("the attribute", block_in_body)];
     for (interface, call) in blocking {
         let ours = async |clients: &_| block(clients, move |clients, _| call(clients)).await;
