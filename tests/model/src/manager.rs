@@ -318,7 +318,7 @@ impl ManagerState<'_> {
             // A `Set` does not join the waiting list, so there is nothing to undo.
             Reply::Taken if self.manager.queue == 0 => self.manager.phase = Phase::Idle,
             Reply::Taken if self.config.sets => self.acquire(token),
-            // The token of a plain `SET` tells operators that it has not waited.
+            // The token of a plain `SET` records that it has not waited.
             Reply::Taken => {
                 let token = self.new_token();
                 self.acquire(token);
