@@ -97,7 +97,8 @@ pub(crate) struct Assignment {
     /// The environment variables of the process.
     pub(crate) variables: Vec<(String, String)>,
     pub(crate) work: Work,
-    /// Always true. Without it, a worker of 683f2dc8 leaves out several kinds of sections.
+    /// Only a worker of a1f3da0e requires this field.
+    #[serde(default)]
     pub(crate) same_commit: bool,
 }
 
@@ -132,8 +133,7 @@ pub(crate) enum Report {
         at: u64,
         valid_until: u64,
         lost: bool,
-        /// The section was cut off, and has a lock delay. Workers of 683f2dc8 have none.
-        #[serde(default)]
+        /// The section was cut off, and has a lock delay.
         is_delayed: bool,
     },
     /// A call that did not acquire the lock.
