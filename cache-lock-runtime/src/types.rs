@@ -2,6 +2,7 @@
 
 #[cfg(any(feature = "redis", feature = "serde"))]
 pub(crate) mod duration;
+pub(crate) mod ending;
 pub(crate) mod error;
 pub(crate) mod fence;
 pub(crate) mod inner_calls;
@@ -13,6 +14,7 @@ pub(crate) mod namespace;
 pub(crate) mod options;
 pub(crate) mod owner;
 pub(crate) mod renewal_state;
+pub(crate) mod section_state;
 #[cfg(feature = "redis")]
 pub(crate) mod shares;
 pub(crate) mod turns;

@@ -52,7 +52,9 @@ async fn lock_delay_follows_paused_clock() {
     let call = locks.run("job", &options, async |_| sleep(2 * HOUR).await);
     timeout(HOUR, call).await.expect_err("it is dropped");
 
-    assert_eq!(locks.lock("job").await.expect("released").waited(), Duration::from_secs(1));
+    // A waiter adds up to a sixteenth as jitter.
+    let waited = locks.lock("job").await.expect("released").waited();
+    assert!((1000..=1063).contains(&waited.as_millis()), "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,21 +15,20 @@ use smallvec::SmallVec;
 use super::{
     body::{busy, commit},
     dropped_body::RunningBody,
-    guard::UnfencedGuard,
-    guards::{Guards, leases},
+    guards::{Guards, first, leases},
 };
 use crate::{
     engine::{
         reentry::Reentry,
         scope::{self, Body},
     },
-    types::{error::LockError, lease::Busy, options::OnLost},
+    types::{error::LockError, lease::Busy},
     util::{clock::Instant, signal::Notification},
 };
 
 /// Polls a body for as long as all leases last.
 ///
-/// With [`OnLost::Cancel`], the clock is checked before each poll, and a body whose lease has ended
+/// With [`OnLost::Cancel`](crate::OnLost::Cancel), the clock is checked before each poll, and a body whose lease has ended
 /// is not polled again. A loss during the body's last poll is left to [`release`](super::body::release).
 ///
 /// # Errors
@@ -121,8 +120,8 @@ struct Holder<'a, G: Guards> {
 }
 
 struct Started<'a, G: Guards> {
-    /// It is dropped first, so that a body that was cut off requests its delay while it is busy.
-    running: RunningBody<'a, G>,
+    /// It is dropped first, so that a shutdown never finds an idle lease in an outdated stage.
+    running: Option<RunningBody<'a, G>>,
     mode: Mode<'a>,
 }
 
@@ -144,19 +143,19 @@ enum Mode<'a> {
 
 impl<'a> Mode<'a> {
     fn of(guards: &'a impl Guards) -> Result<Self, LockError> {
-        match guards.lock_at(0).map(|first| (first.reentry(), first.lease().settings.on_lost)) {
-            Some((Some(reentry), _)) if !reentry.runs_to_end() => {
-                Ok(Self::Reentrant { reentry, change: None })
-            }
-            Some((None, OnLost::Cancel)) => {
-                Ok(Self::Cancellable { changes: leases(guards).map(|_| None).collect() })
-            }
-            _ => commit(guards).map(|()| Self::to_end(guards)),
+        let section = &first(guards).section;
+        if section.settings().runs_to_end() {
+            return commit(guards).map(|()| Self::to_end(guards));
         }
+
+        Ok(match section.reentry() {
+            Some(reentry) => Self::Reentrant { reentry, change: None },
+            None => Self::Cancellable { changes: leases(guards).map(|_| None).collect() },
+        })
     }
 
     fn to_end(guards: &'a impl Guards) -> Self {
-        match guards.lock_at(0).and_then(UnfencedGuard::reentry) {
+        match first(guards).reentry() {
             Some(reentry) => Self::ReentrantToEnd(reentry),
             None => Self::ToEnd { _busy: busy(guards) },
         }
@@ -168,7 +167,7 @@ impl<'a, G: Guards> Holder<'a, G> {
         let guards = self.guards;
         let started = match &mut self.started {
             Some(started) => started,
-            None => self.started.insert(Started::new(guards, Mode::of(guards)?)),
+            None => self.started.insert(Started::new(Mode::of(guards)?)),
         };
 
         let polled = started.poll(guards, step, context);
@@ -180,7 +179,7 @@ impl<'a, G: Guards> Holder<'a, G> {
 
     fn poll_to_end(&mut self, step: Step<'_>, context: &mut Context<'_>) {
         if self.started.is_none() {
-            self.started = Some(Started::new(self.guards, Mode::to_end(self.guards)));
+            self.started = Some(Started::new(Mode::to_end(self.guards)));
         }
 
         // Only the cancellable modes can fail.
@@ -189,8 +188,8 @@ impl<'a, G: Guards> Holder<'a, G> {
 }
 
 impl<'a, G: Guards> Started<'a, G> {
-    fn new(guards: &'a G, mode: Mode<'a>) -> Self {
-        Self { running: RunningBody::new(guards), mode }
+    fn new(mode: Mode<'a>) -> Self {
+        Self { running: None, mode }
     }
 
     fn poll(
@@ -201,7 +200,16 @@ impl<'a, G: Guards> Started<'a, G> {
     ) -> Result<Poll<()>, LockError> {
         let Self { running, mode } = self;
         let mut step = poll_fn(step);
-        let mut body = poll_fn(|context| running.poll(Pin::new(&mut step), context));
+        let mut body = poll_fn(|context| {
+            let body = running.get_or_insert_with(|| RunningBody::start(guards));
+            let polled = body.poll(Pin::new(&mut step), context);
+
+            // The lease is still busy, so no shutdown takes a completed body for a cancelled one.
+            if polled.is_ready() {
+                *running = None;
+            }
+            polled
+        });
         let body = Pin::new(&mut body);
 
         let outermost =

@@ -14,7 +14,7 @@ use crate::{
         scope::{self, Body},
     },
     types::{
-        error::{LockError, LostReason},
+        error::LockError,
         inner_calls::InnerCalls,
         key::LockKey,
         kind::{Lane, LockKind},
@@ -57,9 +57,7 @@ pub(super) async fn reenter(
     };
 
     let reentry = Reentry::begin(&caller, &settings, turn)?;
-    let acquired =
-        manager.queues.acquired(lease).ok_or_else(|| lease.lost_error(LostReason::Gone))?;
-    Ok(UnfencedGuard::reentered(Arc::clone(manager), acquired, started.elapsed(), reentry))
+    Ok(UnfencedGuard::reentered(Arc::clone(manager), reentry, started.elapsed()))
 }
 
 /// Returns `None` if the caller has ended, which [`Reentry::begin`] reports.

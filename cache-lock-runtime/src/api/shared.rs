@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use super::{
     acquire::{self, Access},
     guard::UnfencedGuard,
-    guards::{Finish, Guards},
+    guards::Guards,
     manager::{LockManager, unless_contended},
 };
 use crate::{
@@ -208,10 +208,6 @@ impl Guards for SharedGuard {
 
     fn lock_at(&self, position: usize) -> Option<&UnfencedGuard> {
         self.guard.lock_at(position)
-    }
-
-    fn begin_finish(self) -> Finish {
-        self.guard.begin_finish()
     }
 }
 

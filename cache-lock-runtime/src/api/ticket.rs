@@ -14,11 +14,13 @@ use super::{
     acquire,
     guard::{LockGuard, UnfencedGuard},
     manager::LockManager,
+    section::Releases,
 };
 use crate::{
     engine::manager_core::Core,
     protocol::messages::{Adoption, ReleaseOutcome},
     types::{
+        ending::Stage,
         error::{LockError, LostReason},
         fence::TokenRange,
         key::{LockKey, MAX_LEN},
@@ -170,11 +172,14 @@ impl LockGuard {
         let manager = Arc::clone(self.manager());
         let mut unissued = None;
         if !self.is_lost() {
-            lease.write_ticket(until);
+            self.section.enter(Stage::Ticket(until));
             unissued = Some(Unissued { manager: &manager, lease: &lease, until });
         }
 
-        match UnfencedGuard::from(self).release_in_time().await? {
+        let releases = Releases::submit(&mut [&self.section].into_iter(), true);
+        let in_time = releases.in_time;
+
+        match (releases.outcome().await?, in_time) {
             // If the connection broke, the adoption will show whether the lock was kept.
             (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => {
                 mem::forget(unissued);

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use super::{key_queues::ReleaseSlot, sections::Sections};
+use super::{key_queues::ReleaseSlot, sections::CloseOnDrop};
 use crate::{
     driver::Driver,
-    protocol::messages::{LONGEST_WAIT_FOR_KEEP, ReleaseOutcome, ReleaseRequest},
+    protocol::messages::{LONGEST_WAIT_FOR_KEEP, ReleaseOutcome},
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
@@ -19,54 +19,32 @@ use crate::{
 
 type Outcome = Result<ReleaseOutcome, BackendError>;
 
-#[derive(Default)]
-pub(crate) struct MinimumHolds {
-    pending: Arc<Sections>,
-}
+/// Returns the slot for the outcome of each attempt. `caller` gets only the last one. `section` stays
+/// open until then.
+pub(crate) fn watch(
+    driver: &Arc<Driver>,
+    key: &LockKey,
+    (give_up, until): (Instant, Instant),
+    section: CloseOnDrop,
+    caller: Option<Arc<ReleaseSlot>>,
+) -> Arc<ReleaseSlot> {
+    let attempts = Arc::new(ReleaseSlot::default());
+    let watched = Arc::clone(&attempts);
+    let timers = Arc::clone(driver);
+    let key = key.clone();
 
-impl MinimumHolds {
-    /// Returns the slot for the outcome of each attempt. `caller` gets only the last one.
-    pub(super) fn watch(
-        &self,
-        driver: &Arc<Driver>,
-        key: &LockKey,
-        request: &ReleaseRequest,
-        caller: Option<Arc<ReleaseSlot>>,
-    ) -> Option<Arc<ReleaseSlot>> {
-        let Some((give_up, until)) = request.awaited_until.zip(request.keeps) else {
-            return caller;
-        };
-
-        let pending = self.pending.enter(key);
-        let attempts = Arc::new(ReleaseSlot::default());
-        let watched = Arc::clone(&attempts);
-        let timers = Arc::clone(driver);
-        let key = key.clone();
-
-        driver.spawn(async move {
-            let outcome = last_outcome(&watched, &timers, give_up).await;
-            if Instant::now() < until {
-                report(&timers, &key, &outcome);
-            }
-
-            drop(pending);
-            if let Some(caller) = caller {
-                caller.put(outcome);
-            }
-        });
-        Some(attempts)
-    }
-
-    pub(crate) async fn all_ended(&self) {
-        self.pending.all_ended().await;
-    }
-
-    /// Reports the requests that are still pending, since the process is about to exit.
-    pub(crate) fn report_pending(&self, driver: &Driver) {
-        for key in self.pending.unleased_keys() {
-            warn(driver, &key, "the manager shuts down before the server has responded");
+    driver.spawn(async move {
+        let outcome = last_outcome(&watched, &timers, give_up).await;
+        if Instant::now() < until {
+            report(&timers, &key, &outcome);
         }
-    }
+
+        drop(section);
+        if let Some(caller) = caller {
+            caller.put(outcome);
+        }
+    });
+    attempts
 }
 
 async fn last_outcome(attempts: &ReleaseSlot, driver: &Driver, give_up: Instant) -> Outcome {
@@ -99,7 +77,7 @@ fn report(driver: &Driver, key: &LockKey, outcome: &Outcome) {
     }
 }
 
-fn warn(driver: &Driver, key: &LockKey, error: &str) {
+pub(crate) fn warn(driver: &Driver, key: &LockKey, error: &str) {
     if !driver.warnings().admit(Kind::named(warning::NOT_KEPT, "unconfirmed minimum holds"), key) {
         return;
     }

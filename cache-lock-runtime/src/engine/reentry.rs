@@ -12,7 +12,7 @@ use crate::{
     types::{
         error::{LockError, LostReason},
         inner_calls::{Entered, InnerCalls},
-        options::{OnLost, Settings},
+        options::Settings,
         turns::Turn,
     },
     util::{clock::Instant, signal::Notification},
@@ -23,10 +23,8 @@ pub(crate) struct Reentry {
     body: Body,
     /// The calls of the enclosing body, of which this is one.
     of_caller: Arc<InnerCalls>,
-    runs_to_end: bool,
     /// The inner call's own settings. Those in the lease belong to the outermost call.
-    pub(crate) delays_release: bool,
-    pub(crate) reports_loss: bool,
+    pub(crate) settings: Settings,
     /// Present if the body goes on after its caller has ended.
     entered: Option<Entered>,
     turn: Option<Turn>,
@@ -42,7 +40,7 @@ impl Reentry {
         let of_caller = Arc::clone(caller.inner_calls());
         let entered = enter(&of_caller, caller)?;
 
-        let runs_to_end = settings.on_lost == OnLost::Finish;
+        let runs_to_end = settings.runs_to_end();
         let outer = if runs_to_end { None } else { Some(Arc::clone(&of_caller)) };
         let body = Body {
             lease: Arc::clone(&caller.lease),
@@ -53,9 +51,7 @@ impl Reentry {
         Ok(Self {
             body,
             of_caller,
-            runs_to_end,
-            delays_release: settings.delays_release,
-            reports_loss: settings.reports_loss,
+            settings: *settings,
             entered: runs_to_end.then_some(entered),
             turn,
         })
@@ -71,9 +67,7 @@ impl Reentry {
         Some(Self {
             body,
             of_caller: calls,
-            runs_to_end: false,
-            delays_release: false,
-            reports_loss: false,
+            settings: caller.lease.settings,
             entered: Some(entered),
             turn: None,
         })
@@ -90,10 +84,6 @@ impl Reentry {
 
     pub(crate) fn body(&self) -> &Body {
         &self.body
-    }
-
-    pub(crate) fn runs_to_end(&self) -> bool {
-        self.runs_to_end
     }
 
     /// Polls a body for as long as its caller runs and holds the lock.

@@ -14,7 +14,7 @@ use std::{
 
 use super::manager_core::Core;
 use crate::{
-    types::{error::LockError, inner_calls::InnerCalls, key::LockKey, lease::Lease},
+    types::{error::LockError, inner_calls::InnerCalls, key::LockKey, lease::Lease, options::Role},
     util::task_stack::{self, TaskStack},
 };
 
@@ -74,7 +74,7 @@ impl Body {
     }
 
     pub(crate) fn inner_calls(&self) -> &Arc<InnerCalls> {
-        let of_lease = || self.lease.inner_calls.get_or_init(|| InnerCalls::new(None));
+        let of_lease = || self.lease.section.inner_calls.get_or_init(|| InnerCalls::new(None));
         self.reentrant.as_ref().unwrap_or_else(of_lease)
     }
 }
@@ -183,7 +183,7 @@ pub(crate) fn is_enclosed(manager: u64) -> bool {
 /// Whether a body or a local single flight of any manager encloses the caller. A leader's term does
 /// not count, since it is a loop of jobs that nothing retries as a whole.
 pub(crate) fn is_in_body() -> bool {
-    let is_term = |body: &Body| body.lease.settings.is_term && body.reentrant.is_none();
+    let is_term = |body: &Body| body.lease.settings.role == Role::Term && body.reentrant.is_none();
 
     task_stack::read(&FRAMES, |mut frames| {
         Iterator::any(&mut frames, |frame| !frame.body().is_some_and(is_term))

@@ -78,8 +78,6 @@ impl LockGuard {
         T: Send,
         E: From<Error> + Send,
     {
-        self.lease().body.mark_fenced();
-
         let mut write_concern = WriteConcern::majority();
         write_concern.w_timeout = db.client().write_concern().and_then(|concern| concern.w_timeout);
 

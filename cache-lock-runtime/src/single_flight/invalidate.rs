@@ -12,7 +12,10 @@ use crate::{
     api::body::release,
     engine::{manager_core::Core, scope},
     store::values::ValueName,
-    types::{error::BackendErrorKind, options::LockOptions},
+    types::{
+        error::BackendErrorKind,
+        options::{LockOptions, Role},
+    },
     util::clock::Instant,
 };
 use crate::{
@@ -103,7 +106,7 @@ async fn delete_record(
 
     let acquired = match scope::enclosing_on(manager.id, key) {
         // That computation would record its value afterwards.
-        Some(body) if body.lease.body.is_computation() => {
+        Some(body) if body.lease.settings.role == Role::Flight => {
             return Err(LockError::cycle(key.clone(), scope::keys_from(manager.id, key)));
         }
         Some(body) => {

@@ -27,7 +27,7 @@ use crate::{
         error::{LockError, LostReason},
         fence::FencingToken,
         kind::Contention,
-        options::{OnLost, Settings},
+        options::{OnLost, Role, Settings},
         waiter::Refusal,
     },
     util::{clock::Instant, log},
@@ -211,7 +211,7 @@ where
     async fn wait_for_lock(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
         let options = self.options.lock_options().timeout(self.deadline - Instant::now());
         let key = self.id.key.clone();
-        let access = acquire::Access::exclusive(self.settings.fenced);
+        let access = acquire::Access::exclusive(self.settings.fenced).with_role(Role::Flight);
 
         let acquiring = pin!(acquire::acquire(self.manager, key, &options, access));
         let failing = pin!(async { Err(self.failed_request().await) });
@@ -279,6 +279,5 @@ async fn hold_computation<R>(
     guard: &UnfencedGuard,
     compute: impl AsyncFnOnce(Option<FencingToken>) -> R,
 ) -> Result<R, LockError> {
-    guard.lease().body.mark_computation();
     hold(guard, pin!(compute(guard.fencing_token()))).await
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use super::{
-    CallContext, Receiver, Section, first, mark_unstarted,
+    CallContext, Job, Receiver,
     outcome::{Delivery, Failure, Outcome, describe_panic},
 };
 use crate::{
-    api::guards::Guards,
+    api::guards::{Guards, first},
     driver::Driver,
     engine::{reentry::Reentry, scope},
     types::{
@@ -32,7 +32,6 @@ where
 {
     let Ok(runtime) = Handle::try_current() else {
         drop(body);
-        mark_unstarted(&guard);
         drop(guard);
         return Err(LockError::NoRuntime);
     };
@@ -47,7 +46,7 @@ where
     let receiver = Caller { driver, key, error_of, slot: Some(Arc::clone(&slot)) };
 
     let context = CallContext { bodies, ..CallContext::current() };
-    runtime.spawn(Section { guard, enclosing, receiver }.task(context, body));
+    runtime.spawn(Job { guard, enclosing, receiver }.task(context, body));
 
     slot.take().await.receive()
 }

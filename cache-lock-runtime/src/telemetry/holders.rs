@@ -4,7 +4,10 @@
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use super::{counts::Counts, metrics::Prefix};
-use crate::{types::lease::Lease, util::clock::Instant};
+use crate::{
+    types::{lease::Lease, options::Role},
+    util::clock::Instant,
+};
 
 /// Each sample visits all leases on the driver, so a shorter period takes more of its time. With a
 /// longer one, the gauges lag further behind.
@@ -43,7 +46,7 @@ impl Gauges {
             held.locks += 1.0;
 
             let age = now - lease.acquired();
-            if age >= PERIOD && !lease.settings.is_term {
+            if age >= PERIOD && lease.settings.role != Role::Term {
                 held.oldest = held.oldest.max(Some(age));
             }
         }

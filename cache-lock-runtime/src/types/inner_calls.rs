@@ -5,7 +5,7 @@
 //! enter. What the outer body holds, be it the lock or its own turn, is dropped when the last inner
 //! body has left.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, mem, sync::Arc};
 
 use super::turns::Turns;
 use crate::util::mutex::Mutex;
@@ -62,12 +62,12 @@ impl InnerCalls {
     }
 
     /// Records the end of the body. If an inner body is running, stores `held()` until the last one
-    /// has left, and returns true.
+    /// has left, and returns true. A repeated call stores nothing.
     pub(crate) fn end(&self, held: impl FnOnce() -> Box<dyn Send>) -> bool {
         let mut state = self.state.lock();
-        state.has_ended = true;
+        let had_ended = mem::replace(&mut state.has_ended, true);
         let is_deferred = state.running > 0;
-        if is_deferred {
+        if is_deferred && !had_ended {
             state.deferred = Some(held());
         }
         drop(state);

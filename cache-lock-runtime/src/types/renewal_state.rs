@@ -9,10 +9,6 @@ pub(crate) struct RenewalState {
     pub(crate) timer: Option<TimerId>,
     /// The holder has released the lease, so no timer may be set again.
     pub(crate) is_unregistered: bool,
-    /// The renewer lists the lease as lost but not released.
-    pub(crate) is_listed_as_lost: bool,
-    /// A shutdown has added the lease to those that it waits for.
-    pub(crate) is_awaited: bool,
     /// When a connection last changed, unless a request that was sent since then has found the
     /// record. The server may have lost it.
     pub(crate) unchecked_since: Option<Instant>,

@@ -156,12 +156,14 @@ fn body_runs_on_when_its_lease_is_lost(store: TestStore) {
     let (here, there) = two_managers(&store);
     for on_lost in [OnLost::Cancel, OnLost::Finish] {
         let options = SHORT_LEASE.on_lost(on_lost);
-        let next = here.blocking().run("job", &options, |lock| {
-            let next = there.blocking().acquire("job", &PATIENT).expect("the lease ends");
+        let mut next = None;
+        let outcome = here.blocking().run("job", &options, |lock| {
+            let next = next.insert(there.blocking().acquire("job", &PATIENT).expect("it ends"));
             assert!(lock.is_lost() && next.token() > lock.token());
-            next
         });
-        let next = next.expect("the value of the body");
+        assert_eq!(outcome.is_err_and(|error| error.is_lost()), on_lost == OnLost::Cancel);
+
+        let next = next.expect("the body has run");
         assert!(!next.is_lost(), "the late release leaves the next holder alone");
         next.release().expect("a reply");
     }

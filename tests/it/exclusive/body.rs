@@ -264,7 +264,7 @@ async fn body_that_is_cancelled_ends_before_its_lock(store: TestStore) {
     });
     assert!(loss(&outcome.expect_err("lost")).is_some());
     assert_eq!(held.load(Ordering::SeqCst), 1);
-    assert_eq!(store.records(), 0);
+    wait_until("the lock delay has ended", || store.records() == 0);
 }
 
 /// Runs a body that must not start, and returns the error.

@@ -56,13 +56,13 @@ async fn dropped_body_is_reported_once_for_each_prefix() {
     let keys = Vec::from_iter(warnings.iter().map(|warning| warning.field("key")));
     assert_eq!(keys, ["stock:1", "group", "set:1", "gate", "JOB_1"]);
     for words in
-        ["stays held for 1 s", "`on_drop = \"finish\"`", "`lock.fenced`", "`on_drop = \"cancel\"`"]
+        ["stays held for 1 s", "`FinishBodiesLayer`", "`on_drop = \"finish\"`", "`on_drop = \"cancel\"`"]
     {
         assert!(warnings[0].message().contains(words), "{words}");
     }
 
     // A permit has no delay.
-    assert!(warnings[3].message().contains("can arrive after the release; add `on_drop"));
+    assert!(warnings[3].message().contains("can arrive after the release. In a web service"));
 }
 
 async fn harmless_or_intended_drop_is_not_reported() {

@@ -6,10 +6,11 @@ use cache_lock::{
     LockError, LockGuard, LockManager, LockOptions, LostReason, OnDrop, SingleFlight, cache_lock,
 };
 use futures_util::FutureExt as _;
-use test_support::LONG_LEASE;
+use test_support::{LONG_LEASE, Proxy, RedisServer};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::common::{
+    log::Log,
     poll::poll_once,
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, loss, release},
@@ -22,16 +23,18 @@ simulated! {
         dropped_body_keeps_its_lock_for_a_second,
         cancel_releases_at_once,
         local_waiter_gets_the_lock_after_the_delay,
-        lease_is_renewed_during_the_delay,
+        delay_outlasts_a_short_lease,
+        dropped_term_keeps_its_lock_for_a_second,
         delay_ends_before_a_lease_that_cannot_be_renewed,
         dropped_reentrant_body_delays_the_release_of_its_caller,
         body_is_delayed_only_for_the_panic_of_other_code,
-        shutdown_waits_for_the_delay_of_the_body_that_it_cancels,
-        shutdown_and_drain_wait_for_a_running_delay,
-        short_attempts_bound_a_shutdown_but_not_the_delay,
+        shutdown_leaves_the_delay_of_a_cancelled_body_to_the_server,
+        shutdown_and_drain_leave_a_running_delay_to_the_server,
+        parked_body_has_its_delay_after_a_shutdown,
         minimum_hold_and_delay_both_apply;
-    without_quorum: other_holders_have_no_delay;
+    without_quorum: other_holders_have_no_delay, set_that_has_lost_a_key_delays_the_others;
     [redis]: waiting_caller_has_no_delay;
+    alone: exit_during_the_delay_leaves_no_lease, failed_delay_is_no_failed_minimum_hold;
 }
 
 /// The time of a hand-off. On a quorum, the next holder polls.
@@ -99,7 +102,6 @@ async fn dropped_body_keeps_its_lock_for_a_second(store: TestStore) {
         assert_delayed(wait_for(&there, key).await);
     }
 
-    // A token alone does not show that the database checks it.
     let body = async |lock: &LockGuard| (lock.token(), hang(lock).await);
     cut_off(here.run("job:1", &PATIENT, body)).await;
     assert_delayed(wait_for(&there, "job:1").await);
@@ -140,7 +142,7 @@ async fn local_waiter_gets_the_lock_after_the_delay(store: TestStore) {
     assert_delayed(waited - ms(50));
 }
 
-async fn lease_is_renewed_during_the_delay(store: TestStore) {
+async fn delay_outlasts_a_short_lease(store: TestStore) {
     let here = warm_manager(&store).await;
     let there = warm_manager(&store).await;
 
@@ -201,9 +203,6 @@ async fn other_holders_have_no_delay(store: TestStore) {
     disconnect!(here, key = "1", permits = 1);
     assert_not_delayed(wait_for(&there, "job:1").await);
 
-    cut_off(here.lead::<()>("job:1", &PATIENT, async |_| pending().await)).await;
-    assert_not_delayed(wait_for(&there, "job:1").await);
-
     let flight = SingleFlight::new();
     cut_off(here.single_flight("job:1", &flight, async || pending::<Result<(), ()>>().await)).await;
     assert_not_delayed(wait_for(&there, "job:1").await);
@@ -226,26 +225,52 @@ async fn waiting_caller_has_no_delay(store: TestStore) {
     assert_not_delayed(wait_for(&there, "job").await);
 }
 
-async fn shutdown_waits_for_the_delay_of_the_body_that_it_cancels(store: TestStore) {
+async fn dropped_term_keeps_its_lock_for_a_second(store: TestStore) {
     let here = warm_manager(&store).await;
     let there = warm_manager(&store).await;
 
-    let call = async { (here.run("job", &PATIENT, hang).await, Instant::now()) };
+    cut_off(here.lead::<()>("job", &PATIENT, async |_| pending().await)).await;
+    assert_delayed(wait_for(&there, "job").await);
+
+    let options = PATIENT.on_drop(OnDrop::Cancel);
+    cut_off(here.lead::<()>("job", &options, async |_| pending().await)).await;
+    assert_not_delayed(wait_for(&there, "job").await);
+}
+
+async fn set_that_has_lost_a_key_delays_the_others(store: TestStore) {
+    #[cache_lock(prefix = "job", keys = [1, 2], with = locks, options = PATIENT)]
+    async fn both(locks: &LockManager) -> Result<(), LockError> {
+        locks.force_release("job:1").await?;
+        pending().await
+    }
+
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
+
+    let error = both(&here).await.expect_err("it is cancelled");
+    assert_eq!(loss(&error), Some(LostReason::Gone));
+    assert_within(wait_for(&there, "job:2").await, ms(990)..=SECOND + HAND_OFF);
+}
+
+async fn shutdown_leaves_the_delay_of_a_cancelled_body_to_the_server(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
+
     let shutdown = async {
         sleep(ms(50)).await;
         let began = Instant::now();
         let (ended, waited) = tokio::join!(biased; here.shutdown().map(|()| began.elapsed()), wait_for(&there, "job"));
-        assert_delayed(ended);
+        assert_not_delayed(ended);
         assert_delayed(waited);
-        began
     };
 
-    let ((outcome, returned), began) = tokio::join!(biased; call, shutdown);
+    let (outcome, ()) = tokio::join!(biased; here.run("job", &PATIENT, hang), shutdown);
     assert_eq!(loss(&outcome.expect_err("it is cancelled")), Some(LostReason::ShutDown));
-    assert_eq!(returned, began, "the caller does not wait for the delay");
 }
 
-async fn shutdown_and_drain_wait_for_a_running_delay(store: TestStore) {
+async fn shutdown_and_drain_leave_a_running_delay_to_the_server(store: TestStore) {
+    let there = warm_manager(&store).await;
+
     for grace in [None, Some(Duration::ZERO), Some(10 * SECOND)] {
         let locks = warm_manager(&store).await;
         cut_off(locks.run("job", &PATIENT, hang)).await;
@@ -256,32 +281,48 @@ async fn shutdown_and_drain_wait_for_a_running_delay(store: TestStore) {
             None => locks.shutdown().await,
         }
 
-        assert_delayed(began.elapsed());
-        assert_eq!((store.records(), locks.stats().lost), (0, 0));
+        assert_not_delayed(began.elapsed());
+        assert_delayed(began.elapsed() + wait_for(&there, "job").await);
+        assert_eq!(locks.stats().lost, 0);
     }
 }
 
-async fn short_attempts_bound_a_shutdown_but_not_the_delay(store: TestStore) {
-    let builder = || LockManager::builder().attempt_timeout(ms(100));
+async fn parked_body_has_its_delay_after_a_shutdown(store: TestStore) {
+    let here = store.build(LockManager::builder().attempt_timeout(ms(100))).await;
     let there = warm_manager(&store).await;
 
-    let here = store.build(builder()).await;
-    let shutdown = async {
-        sleep(ms(50)).await;
-        let began = Instant::now();
-        here.shutdown().await;
-        assert_within(began.elapsed(), ms(300)..=ms(400));
-        assert_delayed(began.elapsed() + wait_for(&there, "job").await);
-    };
-    let (outcome, ()) = tokio::join!(biased; here.run("job", &PATIENT, hang), shutdown);
-    assert!(outcome.is_err());
+    let mut parked = Box::pin(here.run("job", &PATIENT, hang));
+    cut_off(&mut parked).await;
 
-    // A drain has its own bound.
-    let here = store.build(builder()).await;
-    cut_off(here.run("job", &PATIENT, hang)).await;
     let began = Instant::now();
-    assert_eq!(here.drain(10 * SECOND).await, 0);
-    assert_delayed(began.elapsed());
+    here.shutdown().await;
+    assert_within(began.elapsed(), ms(100)..=ms(100) + HAND_OFF);
+    assert_delayed(began.elapsed() + wait_for(&there, "job").await);
+}
+
+async fn exit_during_the_delay_leaves_no_lease() {
+    let server = RedisServer::start();
+    let path = Proxy::start(server.port());
+    let here = LockManager::connect(&server.url_through(path.port())).await.expect("it runs");
+    let there = LockManager::connect(&server.url()).await.expect("it runs");
+
+    cut_off(here.run("job", &PATIENT, hang)).await;
+    sleep(ms(10)).await;
+    path.refuse();
+
+    assert_delayed(ms(10) + wait_for(&there, "job").await);
+}
+
+async fn failed_delay_is_no_failed_minimum_hold() {
+    let log = Log::record();
+    let server = RedisServer::start();
+    let path = Proxy::start(server.port());
+    let here = LockManager::connect(&server.url_through(path.port())).await.expect("it runs");
+
+    cut_off(here.run("job", &PATIENT, async |lock| (path.refuse(), hang(lock).await))).await;
+    here.drain(ms(500)).await;
+    assert_eq!(log.matching(|record| record.field("warning") == "\"not_kept\"").len(), 0);
+    assert_eq!(log.matching(|record| record.field("warning") == "\"not_released\"").len(), 1);
 }
 
 async fn minimum_hold_and_delay_both_apply(store: TestStore) {

@@ -275,7 +275,7 @@ async fn body_of_set_ends_with_one_of_its_locks() {
     let locks = store.manager().await;
     let error = locks.scope(lose_one(memory.clone())).await.expect_err("a lock is lost");
     assert!(error.is_lost() && error.key() == Some(&account(1)), "{error}");
-    assert_eq!(store.records(), 0);
+    wait_until("the lock delay has ended", || store.records() == 0);
 }
 
 #[cache_lock(prefix = "account", keys = [1, 2, 3])]

@@ -3,12 +3,13 @@
 use crate::{
     api::{
         body,
-        guards::{Guards, leases},
+        guards::{Guards, sections},
     },
     types::{
+        ending::Stage,
         error::LockError,
         kind::{Lane, LockKind, MAX_PERMITS},
-        options::{OnLost, Settings},
+        options::Role,
     },
 };
 
@@ -20,10 +21,7 @@ pub(crate) struct Access {
     pub(super) permits: u16,
     /// The caller needs a fencing token.
     pub(super) fenced: bool,
-    /// The guard ends with a body, so the call may be reentrant.
-    pub(super) is_for_body: bool,
-    /// The body is synchronous, so nothing can cancel it.
-    is_blocking: bool,
+    pub(crate) role: Role,
 }
 
 impl Access {
@@ -32,7 +30,7 @@ impl Access {
     pub(crate) const READ: Self = Self { lane: Lane::Read, ..Self::UNFENCED };
 
     pub(crate) const fn exclusive(fenced: bool) -> Self {
-        Self { lane: Lane::Exclusive, permits: 0, fenced, is_for_body: false, is_blocking: false }
+        Self { lane: Lane::Exclusive, permits: 0, fenced, role: Role::Guard }
     }
 
     pub(crate) fn permit(permits: usize) -> Result<Self, LockError> {
@@ -49,36 +47,25 @@ impl Access {
     }
 
     pub(crate) const fn for_body(self) -> Self {
-        Self { is_for_body: true, ..self }
+        self.with_role(Role::Body)
     }
 
-    pub(crate) const fn for_blocking_body(self) -> Self {
-        Self { is_blocking: true, ..self.for_body() }
+    pub(crate) const fn with_role(self, role: Role) -> Self {
+        Self { role, ..self }
     }
 
-    /// Overrides the settings that do not apply to this kind of access.
-    pub(super) fn restrict(self, settings: &mut Settings) {
-        // A reader writes nothing, and permits never keep two writers apart. A guard or a flight is
-        // not known to be cut off in a write that the next holder depends on.
-        if self.lane.is_shared() || !self.is_for_body {
-            settings.delays_release = false;
-        }
-        if self.is_blocking {
-            settings.on_lost = OnLost::Finish;
-        }
-    }
-
-    /// The last step of an acquisition. From here on, `hold_at_least` applies. If it applied
-    /// earlier, a refused or dropped call would keep the lock for a job that has not run.
+    /// The last step of an acquisition.
     pub(crate) fn begin(self, guards: &impl Guards) -> Result<(), LockError> {
         // Without this, a shutdown could release the locks of a body that cannot be cancelled, just
-        // before it starts. It comes first, or a shutdown could keep the locks and refuse the body.
-        if self.is_for_body {
-            body::commit(guards)?;
+        // before it starts.
+        if self.role.is_body() {
+            return body::commit(guards);
         }
 
-        for lease in leases(guards) {
-            lease.begin();
+        // From here on, `hold_at_least` applies to a plain guard. If it applied earlier, a refused or
+        // dropped call would keep the lock for a job that has not run.
+        for section in sections(guards) {
+            section.enter(Stage::Completed);
         }
         Ok(())
     }

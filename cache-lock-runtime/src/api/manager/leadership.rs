@@ -5,7 +5,11 @@ use std::{ops::ControlFlow, time::Duration};
 use super::LockManager;
 use crate::{
     api::guard::LockGuard,
-    types::{error::LockError, key::LockKey, options::LockOptions},
+    types::{
+        error::LockError,
+        key::LockKey,
+        options::{LockOptions, Role, UNLIMITED_WAITERS},
+    },
     util::{clock::Instant, log},
 };
 
@@ -21,8 +25,10 @@ impl LockManager {
     /// or the lock is lost, this process becomes a candidate again. If `term` returns
     /// [`ControlFlow::Break`], the call returns its value. To stop campaigning, drop the future.
     ///
-    /// The next leader takes over immediately if the leader stops cleanly, and after `expire` if it
-    /// crashes. `options.timeout` is ignored: candidates keep waiting, even while the server is
+    /// The next leader takes over immediately if the term returns, a [second](crate::OnDrop::Delay) after
+    /// it is cut off, and after `expire` if its process crashes.
+    ///
+    /// `options.timeout` is ignored: candidates keep waiting, even while the server is
     /// unreachable, and log one warning for each outage. Each candidate sends one request a
     /// second. On a quorum, it polls each server about 20 times a second.
     ///
@@ -75,11 +81,11 @@ impl LockManager {
         mut term: impl AsyncFnMut(&LockGuard) -> ControlFlow<T>,
     ) -> Result<T, LockError> {
         let key = key.into();
-        let options = options.for_term();
+        let options = options.timeout(Duration::MAX).max_waiters(UNLIMITED_WAITERS);
         let _campaign = self.core.campaigns.begin(&key);
 
         loop {
-            match self.run(key.clone(), &options, &mut term).await {
+            match self.run_as(Role::Term, key.clone(), &options, &mut term).await {
                 Ok(ControlFlow::Break(value)) => return Ok(value),
                 Ok(ControlFlow::Continue(())) => {}
                 Err(error)

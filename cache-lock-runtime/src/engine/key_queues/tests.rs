@@ -65,7 +65,7 @@ fn caller_whose_entry_goes_gets_another() {
         move || {
             let acquired =
                 queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
-            queues.end(&acquired, Instant::now());
+            queues.end(&acquired, Disposal::Release, Instant::now());
             acquired.entry
         }
     });
@@ -115,7 +115,7 @@ fn loss_that_is_found_while_the_section_ends_counts_once() {
 
     held.lease.release(Instant::now());
     queues.record_is_gone(&key(), &held.lease.owner);
-    queues.end(&held, Instant::now());
+    queues.end(&held, Disposal::Release, Instant::now());
 
     assert_eq!(queues.counts.stats().lost, 1);
 }

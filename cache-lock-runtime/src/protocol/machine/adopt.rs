@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Machine;
 use crate::{
     protocol::{cohort::Cohort, messages::ReleaseRequest, tenure::Tenure},
-    types::{fence::TokenRange, lease::Lease, owner::OwnerToken, waiter::Waiter},
+    types::{ending::Disposal, fence::TokenRange, lease::Lease, owner::OwnerToken, waiter::Waiter},
     util::clock::Instant,
 };
 
@@ -33,6 +33,7 @@ impl Machine<'_> {
         &mut self,
         lease: &Arc<Lease>,
         in_time: bool,
+        disposal: Disposal,
     ) -> Option<ReleaseRequest> {
         let tenure = self.queue.adopted.iter_mut().find(|tenure| tenure.token == lease.owner)?;
         if !tenure.remove_lease(lease) {
@@ -40,7 +41,7 @@ impl Machine<'_> {
         }
 
         // The adopter may have written another ticket, which a plain release would void.
-        let keeps = lease.kept_until(self.env.now).filter(|_| in_time);
+        let keeps = disposal.kept_until().filter(|_| in_time);
         let expires_by = lease.expires_by().max(keeps.unwrap_or(self.env.now));
         let request = ReleaseRequest::new(lease.owner.clone(), lease.settings.expire, expires_by);
         Some(ReleaseRequest { keeps, ..request })

@@ -3,18 +3,18 @@
 /// When the lock is released if a body is cut off, because its call is dropped or the manager shuts
 /// down.
 ///
-/// The body is dropped at once in either case. To let it complete, use the attribute's
-/// `on_drop = "finish"`, or spawn the call.
+/// The body is dropped at once in either case. To let it complete, use
+/// [`finish_bodies`](crate::finish_bodies), or the attribute's `on_drop = "finish"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum OnDrop {
     /// The lock stays held for one more second, so that a write that the body has already sent
     /// arrives before the next holder starts.
     ///
-    /// There is no delay for a reader, a permit or a leader's term, or if the body has called
-    /// `LockGuard::fenced` or `LockGuard::transaction`.
+    /// There is no delay for a reader, a permit or a single flight.
     #[default]
     Delay,
-    /// The lock is released at once. Use it for a body that writes nothing.
+    /// The lock is released at once. Use it for a body that writes nothing, or whose only effect is
+    /// one fenced write.
     Cancel,
 }

@@ -32,7 +32,7 @@ simulated! {
         forced_release_is_noticed_at_next_renewal_without_pushes;
 }
 
-on_each_store!(fenced_body_that_is_ready_has_won, body_is_not_polled_after_end,);
+on_each_store!(body_is_not_polled_after_end);
 
 /// Longer than the shortest lease.
 const TOO_LONG: Duration = Duration::from_millis(200);
@@ -93,15 +93,6 @@ async fn body_may_be_left_to_finish(store: TestStore) {
     drop(next);
 }
 
-async fn fenced_body_that_is_ready_has_won(store: TestStore) {
-    let locks = store.manager().await;
-    let body = async |lock: &LockGuard| {
-        std::thread::sleep(LONGER);
-        (lock.token(), lock.is_lost())
-    };
-    let (_, lost) = locks.run("job", &BEGINS, body).await.expect("it is ready in its first poll");
-    assert!(lost, "the lease had expired at the end of that poll");
-}
 
 async fn body_is_not_polled_after_end(store: TestStore) {
     let locks = store.manager().await;

@@ -20,6 +20,7 @@ use crate::common::{
 simulated! {
     [memory, redis]:
         deleted_record_fails_each_kind_of_call,
+        reading_the_token_changes_no_result,
         own_error_of_the_body_stays,
         body_that_accepts_a_loss_keeps_its_value;
     alone: failed_or_repeated_release_is_no_loss;
@@ -120,6 +121,15 @@ async fn deleted_record_fails_each_kind_of_call(store: TestStore) {
     }
 }
 
+async fn reading_the_token_changes_no_result(store: TestStore) {
+    let locks = store.manager().await;
+    let deleter = Deleter::new(store);
+
+    let body = async |lock: &LockGuard| (lock.token(), deleter.delete());
+    let error = locks.run("job:2", &PATIENT, body).await.expect_err("the record is gone");
+    assert_eq!(loss(&error), Some(LostReason::Gone));
+}
+
 async fn own_error_of_the_body_stays(store: TestStore) {
     let locks = store.manager().await;
     let deleter = Deleter::new(store);
@@ -148,9 +158,6 @@ async fn body_that_accepts_a_loss_keeps_its_value(store: TestStore) {
     let finish = PATIENT.on_lost(OnLost::Finish);
     locks.run("job:2", &finish, async |_| deleter.delete()).await.expect("the options accept it");
 
-    let fenced = async |lock: &LockGuard| (lock.token(), deleter.delete());
-    locks.run("job:2", &PATIENT, fenced).await.expect("the database decides");
-
     let term = async |_: &LockGuard| {
         deleter.delete();
         ControlFlow::Break(())
@@ -164,7 +171,7 @@ async fn body_that_accepts_a_loss_keeps_its_value(store: TestStore) {
     let flight = SingleFlight::new();
     locks.single_flight("job:2", &flight, compute).await.expect("the value is computed");
 
-    assert_eq!(locks.stats().lost, 5);
+    assert_eq!(locks.stats().lost, 4);
 }
 
 async fn failed_or_repeated_release_is_no_loss() {

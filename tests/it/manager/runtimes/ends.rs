@@ -77,6 +77,7 @@ fn drop_in_runtime_that_ends_frees_lock(store: TestStore) {
             } else {
                 drop(runtime);
             }
+            wait_until("the lock delay has ended", || store.records() == 0);
             wait_until_free(&store, &locks);
         }
     }

@@ -45,7 +45,7 @@ async fn wait_ends_once_a_guard_expires() {
 }
 
 async fn set_is_awaited_until_its_last_lock_is_lost() {
-    for (lost, interrupted, waited) in [(1, 1, GRACE), (2, 0, ms(0))] {
+    for (lost, interrupted, waited) in [(1, 1, GRACE + ATTEMPT), (2, 0, ms(0))] {
         let store = MemoryStore::new();
         let locks = LockManager::builder().in_memory(store.clone()).expect("the options are valid");
         let keys = ["a", "b"];
@@ -56,8 +56,8 @@ async fn set_is_awaited_until_its_last_lock_is_lost() {
         }
         sleep(ms(10)).await;
 
-        // The shutdown gives the set one attempt to be dropped.
-        assert_eq!(timed_drain(&locks).await, (interrupted, waited + ATTEMPT));
+        // The shutdown gives a set that still has a lock one attempt to be dropped.
+        assert_eq!(timed_drain(&locks).await, (interrupted, waited));
     }
 }
 
