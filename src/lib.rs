@@ -52,7 +52,7 @@
 //! and check it in each write, as [`FencingToken`] shows.
 //!
 //! A call that you drop is cancelled in the same way, but its lock stays held for one more second,
-//! in which its last write can arrive. `on_drop = "finish"` lets the body complete instead.
+//! in which its last write can arrive. [`finish_bodies`] lets the body complete instead.
 //!
 //! # Where to go next
 //!
@@ -62,7 +62,7 @@
 //! | you want to | use |
 //! |---|---|
 //! | protect your data from a holder that was paused for longer than its lease | `bind` and its [`FencingToken`] |
-//! | let a body finish although its client disconnects, or during a deploy | `on_drop = "finish"`, and [`LockManager::drain`] |
+//! | let a body finish although its client disconnects, or during a deploy | [`finish_bodies`] or its layer, and [`LockManager::drain`] |
 //! | serve many callers of a hot key in one critical section | `combine`, and `fleet` across processes |
 //! | admit many readers, or a limited number of callers | `read`, `permits` |
 //! | call a locked function from a body that holds its key | `reentrant` |
@@ -88,6 +88,7 @@
 //! | `mongodb` | `LockGuard::fenced` and `LockGuard::transaction`, which reject the writes of a stale holder |
 //! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
 //! | `serde` | `fleet`, single-flight values that processes share, [`LockOptions`] from a file, and serializing [`FencingToken`] and [`LockTicket`] |
+//! | `tower` | `FinishBodiesLayer`, with which a disconnect stops no body in axum or tonic |
 //! | `test-util` | `testing::use_tokio_clock`, with which in-memory locks follow tokio's paused clock |
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

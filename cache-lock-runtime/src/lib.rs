@@ -31,6 +31,8 @@ pub use crate::fenced::{Abort, FencedCollection, FencedSession};
 pub use crate::redis::Credentials;
 #[cfg(feature = "tls-no-provider")]
 pub use crate::redis::TlsConfig;
+#[cfg(feature = "tower")]
+pub use crate::task::layer::{FinishBodiesLayer, FinishBodiesService};
 pub use crate::{
     api::{
         blocking::{BlockingGuard, BlockingLockManager},
@@ -44,6 +46,7 @@ pub use crate::{
     protocol::messages::ReleaseOutcome,
     single_flight::{SingleFlight, SingleFlightError},
     store::memory::MemoryStore,
+    task::finish_bodies::{FinishBodies, finish_bodies},
     telemetry::counts::LockStats,
     types::{
         error::{BackendError, BackendErrorKind, LockError, LostReason},

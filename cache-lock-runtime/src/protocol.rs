@@ -7,6 +7,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod cohort;
+mod departures;
 pub(crate) mod effects;
 pub(crate) mod key_queue;
 pub(crate) mod machine;

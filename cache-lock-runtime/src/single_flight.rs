@@ -20,7 +20,7 @@ use crate::{
     engine::{
         flights::{FlightId, Position},
         manager_core::Core,
-        scope,
+        protection, scope,
     },
     types::{error::LockError, fence::FencingToken, key::LockKey},
     util::clock::Instant,
@@ -179,6 +179,8 @@ where
     K: Kind<T>,
     P: Failures<E>,
 {
+    protection::stop_if_dropped().await;
+
     let started = Instant::now();
     acquire::check_size(&key)?;
 

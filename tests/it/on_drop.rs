@@ -1,9 +1,11 @@
-//! What a drop does: the lock delay, `on_drop = "finish"`, and the drain that waits for such bodies.
+//! What a drop does: the lock delay, `on_drop = "finish"`, `finish_bodies`, and the drain that
+//! waits for such bodies.
 
 mod delay;
 mod drain;
 mod enclosed;
 mod failures;
+mod finish_bodies;
 mod unstarted;
 
 use std::{

@@ -46,6 +46,17 @@ pub(crate) fn sections(guards: &impl Guards) -> impl Iterator<Item = &Section> {
     (0..).map_while(|position| guards.lock_at(position)).map(|guard| &guard.section)
 }
 
+/// Notes that the caller has left during its body, whether that body is dropped or finishes.
+pub(crate) fn note_departure(guards: &impl Guards) {
+    // A set has waited until its last lock.
+    let waits = (0..).map_while(|position| guards.lock_at(position)).map(UnfencedGuard::waited);
+    let waited = waits.max().unwrap_or_default();
+
+    for section in sections(guards) {
+        section.note_departure(waited);
+    }
+}
+
 pub(crate) fn leases(guards: &impl Guards) -> impl Iterator<Item = &Arc<Lease>> {
     sections(guards).map(Section::lease)
 }

@@ -16,6 +16,7 @@ use crate::{
     engine::{
         key_queues::{Acquired, Ending},
         manager_core::Core,
+        protection::Protected,
         reentry::Reentry,
         sections::SectionId,
     },
@@ -150,6 +151,20 @@ impl Section {
                 progress.inner_cut_off = Some(time);
             }
             _ => {}
+        }
+    }
+
+    /// Makes the enclosing `finish_bodies` wait for this section, if that applies.
+    pub(crate) fn protect(&self) -> Option<Protected> {
+        let lease = self.lease();
+        Protected::begin(&self.manager.driver, &lease.key, self.settings(), lease.acquired())
+    }
+
+    /// Notes that the caller has left during the body, which began after it had `waited`.
+    pub(crate) fn note_departure(&self, waited: Duration) {
+        if let Some(OwnLock { acquired, .. }) = self.own() {
+            let held = acquired.lease.acquired().elapsed();
+            self.manager.queues.note_departure(&acquired.entry, waited, held);
         }
     }
 

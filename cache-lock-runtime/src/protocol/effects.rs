@@ -80,6 +80,8 @@ pub(crate) struct Effects {
     /// The wakers of waiters that were handed a lease or refused.
     pub(crate) wake: Vec<Waker>,
     pub(crate) lease_event: Option<LeaseEvent>,
+    /// How long the oldest waiter has waited, if it was passed over.
+    pub(crate) passed_over: Option<Duration>,
     /// The first failure of an outage that a caller waits out.
     pub(crate) outage: Option<Box<BackendError>>,
 }

@@ -28,7 +28,7 @@
 //! `offers` a lease that is not taken, and `timeout` the end of a wait. The other submodules each
 //! add one feature.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     effects::{Effects, Env, Waiting},
@@ -39,6 +39,7 @@ use super::{
 use crate::{
     types::{
         kind::{Contention, Lane},
+        options::Role,
         owner::OwnerToken,
         waiter::{Refusal, Waiter},
     },
@@ -166,6 +167,11 @@ impl Machine<'_> {
     /// Removes a waiter whose future was dropped. If the waiter had been handed a lease, that lease
     /// ends.
     pub(crate) fn leave(&mut self, waiter: &Arc<Waiter>) {
+        // A group or a flight drops a wait that it no longer needs, although its callers stay.
+        if !matches!(waiter.settings.role, Role::Group | Role::Flight { .. }) {
+            self.note_departure(self.env.now - waiter.arrived);
+        }
+
         match waiter.leave() {
             Some(lease) => {
                 let in_time = lease.release(self.env.now);
@@ -173,6 +179,19 @@ impl Machine<'_> {
             }
             None => self.remove(waiter),
         }
+    }
+
+    /// Notes that a call was dropped at this age, in the queue or in its body.
+    pub(crate) fn note_departure(&mut self, age: Duration) {
+        if self.env.lane == Lane::Exclusive {
+            self.queue.waiters.departures.note(age, self.env.now);
+        }
+    }
+
+    /// Puts the waiter first that gets the next lease.
+    fn choose_next(&mut self) {
+        let section = self.queue.mean_section.get().unwrap_or_default();
+        self.effects.passed_over = self.queue.waiters.choose_front(section, self.env.now);
     }
 
     fn remove(&mut self, waiter: &Arc<Waiter>) {

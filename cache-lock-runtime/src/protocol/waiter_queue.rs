@@ -1,10 +1,13 @@
-//! The waiters of a key, in the order of their arrival. Any of them may leave at any time.
+//! The waiters of a key, in the order of their arrival, except for those that are passed over
+//! (`departures.rs`). Any of them may leave at any time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
+use super::departures::Departures;
 use crate::{types::waiter::Waiter, util::clock::Instant};
 
 /// Each operation is O(log n), because all waiters of a key may time out together, each under the
@@ -21,6 +24,9 @@ pub(super) struct WaiterQueue {
     last: u64,
     /// How many waiters need a fencing token.
     fenced: usize,
+    /// How many waiters are fair.
+    fair: usize,
+    pub(super) departures: Departures,
 }
 
 impl WaiterQueue {
@@ -59,6 +65,7 @@ impl WaiterQueue {
     /// A new waiter joins at the back. One that has missed an offer returns to its position.
     pub(super) fn push(&mut self, waiter: &Arc<Waiter>) {
         self.fenced += usize::from(waiter.settings.fenced);
+        self.fair += usize::from(waiter.settings.fair);
 
         let mut serial = waiter.arrived.as_nanos();
         if waiter.delay.is_none() {
@@ -77,24 +84,59 @@ impl WaiterQueue {
             _ => self.front.replace(Arc::clone(waiter)),
         };
         if let Some(behind) = behind {
-            self.by_wait_deadline.insert((behind.wait_deadline, behind.serial()));
-            self.others.insert(behind.serial(), behind);
+            self.insert_other(behind);
         }
+    }
+
+    fn insert_other(&mut self, waiter: Arc<Waiter>) {
+        self.by_wait_deadline.insert((waiter.wait_deadline, waiter.serial()));
+        self.others.insert(waiter.serial(), waiter);
+    }
+
+    fn take_other(&mut self, serial: u64) -> Option<Arc<Waiter>> {
+        let waiter = self.others.remove(&serial)?;
+        self.by_wait_deadline.remove(&(waiter.wait_deadline, serial));
+        Some(waiter)
+    }
+
+    /// Puts the oldest waiter first that is not about to leave, or else the youngest. If that passes
+    /// over the oldest of all, it returns how long that one has waited.
+    pub(super) fn choose_front(&mut self, section: Duration, now: Instant) -> Option<Duration> {
+        if self.departures.is_empty() {
+            return None;
+        }
+        self.departures.forget_old(now);
+
+        let front = self.front.take()?;
+        self.insert_other(front);
+
+        let oldest = self.others.values().next()?;
+        let mut chosen = oldest;
+        for risky in self.departures.risky_ages(section) {
+            if self.fair == 0 && risky.contains(&(now - chosen.arrived)) {
+                let mut younger = self.others.range((now - risky.start).as_nanos() + 1..);
+                chosen = younger.next().or(self.others.last_key_value())?.1;
+            }
+        }
+
+        let passed_over = (!Arc::ptr_eq(chosen, oldest)).then(|| now - oldest.arrived);
+        self.front = self.take_other(chosen.serial());
+        passed_over
     }
 
     pub(super) fn pop_front(&mut self) -> Option<Arc<Waiter>> {
         let front = self.front.take();
-        if let Some((serial, next)) = self.others.pop_first() {
-            self.by_wait_deadline.remove(&(next.wait_deadline, serial));
-            self.front = Some(next);
+        if let Some(&serial) = self.others.keys().next() {
+            self.front = self.take_other(serial);
         }
 
         self.count_removed(front)
     }
 
     fn count_removed(&mut self, waiter: Option<Arc<Waiter>>) -> Option<Arc<Waiter>> {
-        if waiter.as_ref().is_some_and(|waiter| waiter.settings.fenced) {
-            self.fenced -= 1;
+        if let Some(waiter) = &waiter {
+            self.fenced -= usize::from(waiter.settings.fenced);
+            self.fair -= usize::from(waiter.settings.fair);
         }
         waiter
     }
@@ -107,8 +149,7 @@ impl WaiterQueue {
         if self.front.as_ref().is_some_and(|front| Arc::ptr_eq(front, waiter)) {
             self.pop_front();
         } else if self.others.get(&serial).is_some_and(|other| Arc::ptr_eq(other, waiter)) {
-            self.by_wait_deadline.remove(&(waiter.wait_deadline, serial));
-            let other = self.others.remove(&serial);
+            let other = self.take_other(serial);
             self.count_removed(other);
         }
     }
@@ -124,8 +165,7 @@ impl WaiterQueue {
             return None;
         }
 
-        self.by_wait_deadline.pop_first();
-        let timed_out = self.others.remove(&serial);
+        let timed_out = self.take_other(serial);
         self.count_removed(timed_out)
     }
 

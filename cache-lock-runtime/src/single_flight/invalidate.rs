@@ -106,7 +106,7 @@ async fn delete_record(
 
     let acquired = match scope::enclosing_on(manager.id, key) {
         // That computation would record its value afterwards.
-        Some(body) if body.lease.settings.role == Role::Flight => {
+        Some(body) if matches!(body.lease.settings.role, Role::Flight { .. }) => {
             return Err(LockError::cycle(key.clone(), scope::keys_from(manager.id, key)));
         }
         Some(body) => {

@@ -21,6 +21,7 @@ use crate::{
     engine::{
         flights::{Caller, FlightId, FlightOutcome, Leader, Position},
         manager_core::Core,
+        protection::{self, Protected},
         scope,
     },
     types::{
@@ -171,6 +172,8 @@ where
         let flights = &self.manager.flights;
         let cancel = self.settings.on_lost == OnLost::Cancel;
         let mut closing = pin!(flights.closing());
+        let protected =
+            Protected::begin(&self.manager.driver, &self.id.key, &self.settings, Instant::now());
 
         poll_fn(|context| {
             if cancel {
@@ -182,6 +185,7 @@ where
                 }
             }
 
+            let _hidden = protected.is_some().then(protection::hide_request);
             within::poll_in(self.manager.id, self.id, computing.as_mut(), context).map(Ok)
         })
         .await
@@ -208,12 +212,16 @@ where
         }
     }
 
+    fn access(&self) -> acquire::Access {
+        let role = Role::Flight { is_repeatable: self.options.is_repeatable };
+        acquire::Access::exclusive(self.settings.fenced).with_role(role)
+    }
+
     async fn wait_for_lock(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
         let options = self.options.lock_options().timeout(self.deadline - Instant::now());
         let key = self.id.key.clone();
-        let access = acquire::Access::exclusive(self.settings.fenced).with_role(Role::Flight);
 
-        let acquiring = pin!(acquire::acquire(self.manager, key, &options, access));
+        let acquiring = pin!(acquire::acquire(self.manager, key, &options, self.access()));
         let failing = pin!(async { Err(self.failed_request().await) });
 
         let (Either::Left((acquired, _)) | Either::Right((acquired, _))) =

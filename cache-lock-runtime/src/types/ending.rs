@@ -103,7 +103,7 @@ pub(crate) fn decide(stage: Stage, settings: &Settings, times: Times) -> Verdict
     };
 
     // A leader's term ends with every loss, and a flight's waiters have its value already.
-    let has_value_to_replace = !matches!(settings.role, Role::Term | Role::Flight);
+    let has_value_to_replace = !matches!(settings.role, Role::Term | Role::Flight { .. });
     Verdict { lock, reports_loss: has_value_to_replace && settings.on_lost == OnLost::Cancel }
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn decide(stage: Stage, settings: &Settings, times: Times) -> Verdict
 /// the key's queue, so they would be served just as they give up, and one delay would follow another.
 pub(crate) fn has_lock_delay(settings: &Settings) -> bool {
     settings.lane == Lane::Exclusive
-        && settings.role != Role::Flight
+        && !matches!(settings.role, Role::Flight { .. })
         && settings.on_drop != Some(OnDrop::Cancel)
 }
 

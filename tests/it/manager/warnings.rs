@@ -55,9 +55,12 @@ async fn dropped_body_is_reported_once_for_each_prefix() {
     let warnings = warnings(&log, "body_dropped");
     let keys = Vec::from_iter(warnings.iter().map(|warning| warning.field("key")));
     assert_eq!(keys, ["stock:1", "group", "set:1", "gate", "JOB_1"]);
-    for words in
-        ["stays held for 1 s", "`FinishBodiesLayer`", "`on_drop = \"finish\"`", "`on_drop = \"cancel\"`"]
-    {
+    for words in [
+        "stays held for 1 s",
+        "`FinishBodiesLayer`",
+        "`on_drop = \"finish\"`",
+        "`on_drop = \"cancel\"`",
+    ] {
         assert!(warnings[0].message().contains(words), "{words}");
     }
 

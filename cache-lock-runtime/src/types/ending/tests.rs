@@ -6,6 +6,8 @@ use super::{
     *,
 };
 
+const FLIGHT: Role = Role::Flight { is_repeatable: false };
+
 fn at(milliseconds: u64) -> Instant {
     Instant::from_nanos(milliseconds * 1_000_000)
 }
@@ -36,7 +38,7 @@ fn stage_and_options_decide_what_becomes_of_the_lock() {
         (Cancelled(at(90)), cancel, Release),
         (dropped, of(Role::Term), Delay(at(1090))),
         (dropped, of(Role::Group), Delay(at(1090))),
-        (dropped, of(Role::Flight), Release),
+        (dropped, of(FLIGHT), Release),
         (dropped, Settings { lane: Lane::Read, ..body }, Release),
         (dropped, Settings { lane: Lane::Permit, ..body }, Release),
         (Unstarted, job(5000), Release),
@@ -88,7 +90,7 @@ fn role_and_on_lost_decide_whether_a_loss_is_reported() {
         (Role::BlockingBody, OnLost::Finish, false),
         (Role::Group, OnLost::Finish, false),
         (Role::Term, OnLost::Cancel, false),
-        (Role::Flight, OnLost::Cancel, false),
+        (FLIGHT, OnLost::Cancel, false),
     ];
 
     for (role, on_lost, expected) in table {

@@ -60,7 +60,7 @@ pub(crate) enum Role {
     /// The body of `combine`, for several calls.
     Group,
     /// The computation of a single flight.
-    Flight,
+    Flight { is_repeatable: bool },
 }
 
 impl Role {

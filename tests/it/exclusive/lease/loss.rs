@@ -93,7 +93,6 @@ async fn body_may_be_left_to_finish(store: TestStore) {
     drop(next);
 }
 
-
 async fn body_is_not_polled_after_end(store: TestStore) {
     let locks = store.manager().await;
     let polls = AtomicUsize::new(0);

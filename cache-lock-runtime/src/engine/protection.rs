@@ -1,0 +1,170 @@
+//! The link between a `finish_bodies` future, here called a *request*, and the bodies inside it.
+//!
+//! While a request is polled, it is on a stack of its task, and a body that starts registers with it.
+//! That body hides the request from its own calls, since they end with it anyway.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use crate::{
+    driver::Driver,
+    types::{
+        key::LockKey,
+        kind::Lane,
+        options::{Role, Settings},
+    },
+    util::{
+        clock::Instant,
+        mutex::Mutex,
+        signal::Signal,
+        task_stack::{self, Pushed, TaskStack},
+    },
+};
+
+/// How long a stopped call waits for the end of its request once no body runs.
+const LAST_WAIT: Duration = Duration::from_millis(100);
+
+thread_local! {
+    /// `None` hides the requests below it.
+    static REQUESTS: TaskStack<Option<Arc<Request>>> = const { TaskStack::new() };
+}
+
+#[derive(Default)]
+pub(crate) struct Request {
+    bodies: Mutex<BTreeMap<u64, Body>>,
+    /// When its caller dropped it, and a driver for the timers from then on.
+    dropped: OnceLock<(Instant, Arc<Driver>)>,
+    /// A body may have moved to another task, and then ends without a poll of the request.
+    body_ended: Signal,
+}
+
+#[derive(Clone)]
+pub(crate) struct Body {
+    pub(crate) driver: Arc<Driver>,
+    pub(crate) key: LockKey,
+    /// The end of `max_hold`, if the body has one.
+    hold_limit: Option<Instant>,
+    expire: Duration,
+}
+
+impl Request {
+    /// Makes this the request of the running code, until the result is dropped.
+    pub(crate) fn enter(self: &Arc<Self>) -> Pushed<Option<Arc<Self>>> {
+        task_stack::push(&REQUESTS, [Some(Arc::clone(self))])
+    }
+
+    pub(crate) fn has_bodies(&self) -> bool {
+        !self.bodies.lock().is_empty()
+    }
+
+    /// Returns false if no body runs, so that the request can end at once.
+    pub(crate) fn mark_dropped(&self) -> bool {
+        let bodies = self.bodies.lock();
+        let Some(body) = bodies.values().next() else { return false };
+
+        self.dropped.get_or_init(|| (Instant::now(), Arc::clone(&body.driver)));
+        true
+    }
+
+    /// After the drop, waits until no body runs. If the time of all bodies passes first, it returns
+    /// the last of them.
+    pub(crate) async fn wait_for_bodies(&self) -> Option<Body> {
+        let (dropped, driver) = self.dropped.get()?;
+        let end = |body: &Body| body.hold_limit.unwrap_or(*dropped + body.expire);
+
+        // A call that was already waiting at the drop may start a body with more time.
+        loop {
+            let body_ended = self.body_ended.notified();
+            let last = self.bodies.lock().values().max_by_key(|body| end(body))?.clone();
+            if Instant::now() >= end(&last) {
+                return Some(last);
+            }
+
+            driver.within(end(&last), body_ended).await;
+        }
+    }
+}
+
+fn current() -> Option<Arc<Request>> {
+    task_stack::read(&REQUESTS, |requests| requests.next().cloned().flatten())
+}
+
+/// Keeps the calls of the running code from seeing its request, until the result is dropped.
+pub(crate) fn hide_request() -> Pushed<Option<Arc<Request>>> {
+    task_stack::push(&REQUESTS, [None])
+}
+
+/// Whether the running code belongs to a dropped request, and to none of its protected bodies.
+pub(crate) fn is_in_dropped_request() -> bool {
+    current().is_some_and(|request| request.dropped.get().is_some())
+}
+
+/// Stops a new call of a dropped request. Otherwise a loop of calls could always have a running body,
+/// and would never end.
+pub(crate) async fn stop_if_dropped() {
+    let Some(request) = current().filter(|request| request.dropped.get().is_some()) else { return };
+
+    // Boxed, so that the user's future stays small.
+    Box::pin(async move {
+        request.wait_for_bodies().await;
+
+        // The request is dropped here, unless this call blocks its task, as in `block_on`. It must
+        // then go on, or the thread would hang.
+        if let Some((_, driver)) = request.dropped.get() {
+            driver.sleep_until(Instant::now() + LAST_WAIT).await;
+        }
+    })
+    .await;
+}
+
+/// Makes the request wait for a body, until it is dropped.
+pub(crate) struct Protected {
+    request: Arc<Request>,
+    number: u64,
+}
+
+impl Protected {
+    /// Returns `None` outside a request. A reader, a leader and a body that has chosen its `on_drop`
+    /// are not protected either.
+    pub(crate) fn begin(
+        driver: &Arc<Driver>,
+        key: &LockKey,
+        settings: &Settings,
+        acquired: Instant,
+    ) -> Option<Self> {
+        if settings.on_drop.is_some() || settings.lane == Lane::Read || settings.role == Role::Term
+        {
+            return None;
+        }
+
+        let request = current()?;
+        let hold_limit = settings.max_hold.map(|max_hold| acquired + max_hold);
+        let body = Body {
+            driver: Arc::clone(driver),
+            key: key.clone(),
+            hold_limit,
+            expire: settings.expire,
+        };
+
+        let mut bodies = request.bodies.lock();
+        let number = bodies.last_key_value().map_or(0, |(last, _)| last + 1);
+        bodies.insert(number, body);
+        drop(bodies);
+
+        Some(Self { request, number })
+    }
+
+    pub(crate) fn has_caller_left(&self) -> bool {
+        self.request.dropped.get().is_some()
+    }
+}
+
+impl Drop for Protected {
+    fn drop(&mut self) {
+        let _ended = self.request.bodies.lock().remove(&self.number);
+        self.request.body_ended.notify();
+    }
+}

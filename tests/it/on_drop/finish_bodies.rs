@@ -1,0 +1,376 @@
+//! `finish_bodies`: a dropped request continues until no body runs.
+
+use std::{
+    future::pending,
+    ops::ControlFlow,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use cache_lock::{
+    LockError, LockManager, LockOptions, OnLost, SingleFlight, cache_lock, finish_bodies,
+};
+use futures_util::{StreamExt as _, stream};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::common::{
+    log::Log,
+    simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
+    timing::{SECOND, assert_within, warm_manager},
+    waiters::wait_until_idle,
+};
+
+simulated! {
+    [memory, redis]:
+        started_body_finishes_and_has_no_delay,
+        reader_leader_and_chosen_on_drop_are_dropped,
+        request_that_only_waits_is_dropped_at_once,
+        loop_of_calls_ends_with_its_running_bodies,
+        running_body_may_make_further_calls,
+        caller_of_the_body_sees_its_result,
+        hung_body_is_cut_off_after_its_lease_length,
+        max_hold_replaces_that_bound,
+        body_with_the_most_time_sets_the_bound,
+        drain_waits_for_the_body,
+        shutdown_cancels_the_body,
+        enclosing_lock_is_kept_until_the_body_ends,
+        timeout_inside_the_wrapper_still_drops_the_body,
+        wrappers_may_be_nested;
+}
+
+type Done = Result<(), LockError>;
+
+/// Each purchase makes two writes, 100 ms apart.
+#[derive(Clone)]
+struct Shop {
+    locks: LockManager,
+    writes: Arc<Mutex<Vec<&'static str>>>,
+}
+
+impl Shop {
+    async fn open(store: &TestStore) -> Self {
+        Self { locks: warm_manager(store).await, writes: Arc::default() }
+    }
+
+    fn write(&self, what: &'static str) {
+        self.writes.lock().expect("no panic").push(what);
+    }
+
+    fn take_writes(&self) -> Vec<&'static str> {
+        std::mem::take(&mut self.writes.lock().expect("no panic"))
+    }
+
+    async fn purchase(&self) -> Done {
+        self.write("stock");
+        sleep(ms(100)).await;
+        self.write("order");
+        Ok(())
+    }
+
+    #[cache_lock(prefix = "job", key = "{item}", options = PATIENT)]
+    async fn buy(&self, item: u32) -> Done {
+        self.purchase().await
+    }
+
+    #[cache_lock(prefix = "job", key = "1", options = options)]
+    async fn hang(&self, options: LockOptions) -> Done {
+        pending().await
+    }
+
+    /// Starts a request, whose client leaves after 50 ms.
+    async fn disconnect<F: Future + Send + 'static>(&self, request: impl FnOnce(Self) -> F) {
+        let request = self.locks.scope(finish_bodies(request(self.clone())));
+        assert!(timeout(ms(50), request).await.is_err(), "the request has ended");
+    }
+
+    /// How long the next caller waits for `job:1`.
+    async fn wait(&self) -> Duration {
+        self.locks.acquire("job:1", &PATIENT).await.expect("it is released").waited()
+    }
+}
+
+/// Makes a request that calls a function with these arguments of the attribute.
+macro_rules! request {
+    ($($arguments:tt)+) => {{
+        #[cache_lock(prefix = "job", $($arguments)+)]
+        async fn buy(shop: &Shop) -> Done {
+            shop.purchase().await
+        }
+
+        |shop: Shop| async move { buy(&shop).await }
+    }};
+}
+
+fn dropped_bodies(log: &Log) -> Vec<String> {
+    let warnings = log.matching(|record| record.field("warning") == "\"body_dropped\"");
+    warnings.iter().map(|warning| warning.message().to_owned()).collect()
+}
+
+async fn started_body_finishes_and_has_no_delay(store: TestStore) {
+    let log = Log::record();
+    let shop = Shop::open(&store).await;
+    let assert_finished = async |case| {
+        assert_within(shop.wait().await, Duration::ZERO..=ms(80));
+        sleep(ms(80)).await;
+        assert_eq!(shop.take_writes(), ["stock", "order"], "{case}");
+    };
+
+    shop.disconnect(request!(key = "1")).await;
+    assert_finished("a lock").await;
+    shop.disconnect(request!(key = "1", on_lost = "finish")).await;
+    assert_finished("on_lost").await;
+    shop.disconnect(request!(keys = [1, 2])).await;
+    assert_finished("a set").await;
+    shop.disconnect(request!(key = "1", permits = 2)).await;
+    assert_finished("a permit").await;
+
+    shop.disconnect(async |shop| {
+        shop.locks.run("job:1", &PATIENT, async |_| shop.purchase().await).await
+    })
+    .await;
+    assert_finished("run").await;
+
+    for flight in [SingleFlight::new(), SingleFlight::new().repeatable()] {
+        shop.disconnect(async move |shop| {
+            shop.locks.single_flight("job:1", &flight, async || shop.purchase().await).await
+        })
+        .await;
+        assert_finished("a flight").await;
+    }
+
+    shop.disconnect(async |shop| {
+        let local = SingleFlight::new().local();
+        shop.locks.single_flight("job:1", &local, async || shop.purchase().await).await
+    })
+    .await;
+    assert_finished("a local flight").await;
+
+    wait_until_idle(&shop.locks).await;
+    assert_eq!(Arc::strong_count(&shop.writes), 1, "each request has been dropped");
+    assert_eq!(dropped_bodies(&log), [""; 0]);
+}
+
+async fn reader_leader_and_chosen_on_drop_are_dropped(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    let assert_dropped = async |case| {
+        assert_eq!(Arc::strong_count(&shop.writes), 1, "{case}");
+        shop.wait().await;
+        assert_eq!(shop.take_writes(), ["stock"], "{case}");
+    };
+
+    shop.disconnect(request!(key = "1", read)).await;
+    assert_dropped("a reader").await;
+    shop.disconnect(request!(key = "1", on_drop = "cancel")).await;
+    assert_dropped("cancel").await;
+    shop.disconnect(request!(key = "1", on_drop = "delay")).await;
+    assert_dropped("delay").await;
+
+    shop.disconnect(async |shop| {
+        let locks = shop.locks.clone();
+        locks
+            .lead("job:1", &PATIENT, async move |_| ControlFlow::Break(shop.purchase().await))
+            .await
+    })
+    .await;
+    assert_dropped("a leader").await;
+}
+
+async fn request_that_only_waits_is_dropped_at_once(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    let holder = shop.locks.lock("job:1").await.expect("it is free");
+
+    // Its first body has ended before the drop.
+    shop.disconnect(async |shop| {
+        shop.locks.run("job:2", &PATIENT, async |_| sleep(ms(10)).await).await?;
+        shop.buy(1).await
+    })
+    .await;
+    assert_eq!(Arc::strong_count(&shop.writes), 1);
+
+    drop(holder);
+    assert_within(shop.wait().await, Duration::ZERO..=ms(10));
+    assert_eq!(shop.take_writes(), [""; 0]);
+}
+
+async fn loop_of_calls_ends_with_its_running_bodies(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    for at_once in [1, 3] {
+        shop.disconnect(async move |shop| {
+            // The calls overlap, so a body runs at every moment.
+            let buy = async |item: u32| {
+                sleep(ms(10) * item.min(2)).await;
+                shop.buy(item).await
+            };
+            stream::iter(0..).map(buy).buffer_unordered(at_once).count().await
+        })
+        .await;
+
+        sleep(SECOND).await;
+        assert_eq!(shop.take_writes().len(), 2 * at_once);
+        assert_eq!(Arc::strong_count(&shop.writes), 1);
+    }
+
+    shop.disconnect(async |shop| while shop.buy(1).await.is_ok() {}).await;
+    sleep(SECOND).await;
+    assert_eq!(shop.take_writes(), ["stock", "order"]);
+}
+
+async fn running_body_may_make_further_calls(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        let body = async |_: &_| {
+            shop.buy(2).await?;
+            shop.buy(3).await
+        };
+        shop.locks.run("job:1", &PATIENT, body).await
+    })
+    .await;
+
+    assert_within(shop.wait().await, ms(150)..=ms(190));
+    assert_eq!(shop.take_writes(), ["stock", "order", "stock", "order"]);
+}
+
+async fn caller_of_the_body_sees_its_result(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        shop.write(if shop.buy(1).await.is_ok() { "log" } else { "error" });
+        sleep(ms(1)).await;
+        shop.write("mail");
+    })
+    .await;
+
+    sleep(SECOND).await;
+    assert_eq!(shop.take_writes(), ["stock", "order", "log"]);
+}
+
+async fn hung_body_is_cut_off_after_its_lease_length(store: TestStore) {
+    let log = Log::record();
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| shop.hang(PATIENT.expire(2 * SECOND)).await).await;
+    assert_within(shop.wait().await, 3 * SECOND..=3 * SECOND + ms(90));
+
+    let warnings = dropped_bodies(&log);
+    assert!(matches!(&warnings[..], [one] if one.contains("`max_hold`")), "{warnings:?}");
+    assert_eq!(shop.locks.stats().lost, 0);
+}
+
+async fn max_hold_replaces_that_bound(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    for on_lost in [OnLost::Cancel, OnLost::Finish] {
+        let options = PATIENT.expire(SECOND).max_hold(5 * SECOND).on_lost(on_lost);
+        shop.disconnect(async move |shop| shop.hang(options).await).await;
+
+        assert_within(shop.wait().await, ms(4900)..=5 * SECOND + ms(90));
+        sleep(ms(100)).await;
+        assert_eq!(Arc::strong_count(&shop.writes), 1, "{on_lost:?}");
+    }
+}
+
+async fn body_with_the_most_time_sets_the_bound(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        let slow = async |_: &_| {
+            sleep(3 * SECOND).await;
+            shop.write("order");
+        };
+        let slow = shop.locks.run("job:2", &PATIENT, slow);
+        tokio::join!(biased; shop.hang(PATIENT.expire(SECOND)), slow)
+    })
+    .await;
+
+    assert_within(shop.wait().await, ms(3950)..=ms(4050));
+    assert_eq!(shop.take_writes(), ["order"]);
+}
+
+async fn drain_waits_for_the_body(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    shop.disconnect(async |shop| shop.buy(1).await).await;
+
+    assert_eq!(shop.locks.drain(10 * SECOND).await, 0);
+    assert_eq!((shop.take_writes().len(), store.records()), (2, 0));
+}
+
+async fn shutdown_cancels_the_body(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    shop.disconnect(async |shop| shop.buy(1).await).await;
+
+    shop.locks.shutdown().await;
+    sleep(ms(200)).await;
+    assert_eq!((shop.take_writes().len(), store.records()), (1, 1));
+    assert_eq!(Arc::strong_count(&shop.writes), 1);
+}
+
+async fn enclosing_lock_is_kept_until_the_body_ends(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    let request = async |shop: Shop| {
+        let body = async |_: &_| {
+            sleep(ms(100)).await;
+            shop.locks.assert_held("job:1");
+            shop.write("order");
+        };
+        shop.locks.run("job:2", &PATIENT, body).await
+    };
+    shop.locks
+        .run("job:1", &PATIENT, async |_| shop.disconnect(request).await)
+        .await
+        .expect("free");
+
+    assert_within(shop.wait().await, ms(50)..=ms(70));
+    assert_eq!(shop.take_writes(), ["order"]);
+}
+
+async fn timeout_inside_the_wrapper_still_drops_the_body(store: TestStore) {
+    let log = Log::record();
+    let shop = Shop::open(&store).await;
+
+    let inner = shop.clone();
+    let request = finish_bodies(async move { timeout(ms(50), inner.buy(1)).await.is_err() });
+    assert!(shop.locks.scope(request).await);
+
+    assert_within(shop.wait().await, SECOND..=SECOND + ms(90));
+    assert!(dropped_bodies(&log)[0].contains("inside any timeout"));
+}
+
+async fn wrappers_may_be_nested(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    let started = Instant::now();
+
+    shop.disconnect(|shop| finish_bodies(async move { shop.buy(1).await })).await;
+    shop.wait().await;
+
+    assert_eq!(shop.take_writes(), ["stock", "order"]);
+    assert_within(started.elapsed(), ms(100)..=ms(120));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn call_that_blocks_a_dropped_request_does_not_hang() {
+    let shop = Shop { locks: LockManager::in_memory(), writes: Arc::default() };
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let (leave, has_left) = tokio::sync::oneshot::channel();
+    let (ended, has_ended) = tokio::sync::oneshot::channel();
+
+    let request = tokio::spawn(finish_bodies(async move {
+        let body = async move |_: &_| (started.send(()), has_left.await);
+        drop(shop.locks.run("job:1", &PATIENT, body).await);
+
+        ended.send(tokio::task::block_in_place(|| {
+            let blocking = shop.locks.blocking().lock("job:2").is_ok();
+            blocking && pollster::block_on(shop.locks.lock("job:3")).is_ok()
+        }))
+    }));
+
+    has_started.await.expect("the body starts");
+    request.abort();
+    assert!(request.await.is_err());
+
+    leave.send(()).expect("the body still runs");
+    assert_eq!(timeout(60 * SECOND, has_ended).await, Ok(Ok(true)));
+}

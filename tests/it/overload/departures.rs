@@ -1,0 +1,177 @@
+//! A key passes over the waiters that are about to leave.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use cache_lock::{LockManager, LockOptions, OnDrop, finish_bodies};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::common::{
+    simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
+    timing::{SECOND, warm_manager},
+};
+
+simulated! {
+    [memory, redis]:
+        overload_keeps_the_capacity,
+        deadline_that_equals_the_timeout_keeps_the_capacity,
+        mixed_deadlines_keep_the_capacity,
+        key_recovers_from_a_slow_section,
+        impatient_client_starves_no_other;
+    [memory]:
+        only_a_repeated_and_recent_age_is_passed_over,
+        waiter_that_is_passed_over_gets_the_lock_later,
+        fair_waiters_keep_their_order;
+}
+
+const BODY: Duration = ms(20);
+const WARM_UP: Duration = ms(6000);
+const MEASURED: Duration = ms(6000);
+
+#[derive(Clone, Copy)]
+struct Clients {
+    /// The rate of calls, as a share of the key's capacity.
+    load: f64,
+    /// They are used in turn.
+    deadlines: &'static [Duration],
+    tries: usize,
+    options: LockOptions,
+    has_wrapper: bool,
+}
+
+const CLIENTS: Clients =
+    Clients { load: 2.0, deadlines: &[SECOND], tries: 1, options: PATIENT, has_wrapper: false };
+
+impl Clients {
+    /// The share of the capacity, or below it of the calls, that is served in time.
+    async fn served(self, managers: &[LockManager]) -> f64 {
+        let start = Instant::now();
+        let mut clients = JoinSet::new();
+
+        let mut deadlines = self.deadlines.iter().cycle();
+        while start.elapsed() < WARM_UP + MEASURED {
+            let locks = managers[fastrand::usize(..managers.len())].clone();
+            let deadline = *deadlines.next().expect("there is one");
+            clients.spawn(async move { self.call(locks, deadline).await.then(|| start.elapsed()) });
+
+            tokio::time::sleep_until(start + BODY.mul_f64(clients.len() as f64 / self.load)).await;
+        }
+
+        let ends = clients.join_all().await.into_iter().flatten();
+        let served = ends.filter(|end| (WARM_UP..WARM_UP + MEASURED).contains(end)).count();
+        served as f64 * BODY.div_duration_f64(MEASURED) / self.load.min(1.0)
+    }
+
+    async fn call(self, locks: LockManager, deadline: Duration) -> bool {
+        for _ in 0..self.tries {
+            let locks = locks.clone();
+            let call =
+                async move { locks.run("hot", &self.options, async |_| sleep(BODY).await).await };
+
+            let outcome = match self.has_wrapper {
+                true => timeout(deadline, finish_bodies(call)).await,
+                false => timeout(deadline, call).await,
+            };
+            if matches!(outcome, Ok(Ok(()))) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+async fn overload_keeps_the_capacity(store: TestStore) {
+    for load in [1.2, 2.0] {
+        let served = Clients { load, ..CLIENTS }.served(&[warm_manager(&store).await]).await;
+        assert!(served >= 0.85, "{served} at a load of {load}");
+    }
+}
+
+async fn deadline_that_equals_the_timeout_keeps_the_capacity(store: TestStore) {
+    // The waiters time out just before their clients would leave.
+    let options = PATIENT.timeout(ms(995));
+
+    for has_wrapper in [false, true] {
+        let clients = Clients { options, has_wrapper, ..CLIENTS };
+        let served = clients.served(&[warm_manager(&store).await]).await;
+        assert!(served >= 0.85, "{served}, wrapper: {has_wrapper}");
+    }
+}
+
+async fn mixed_deadlines_keep_the_capacity(store: TestStore) {
+    const DEADLINES: &[Duration] = &[ms(500), ms(1000), ms(2000)];
+
+    let clients = Clients { deadlines: DEADLINES, ..CLIENTS };
+    let served = clients.served(&[warm_manager(&store).await]).await;
+    assert!(served >= 0.85, "{served}");
+}
+
+async fn key_recovers_from_a_slow_section(store: TestStore) {
+    let managers = [warm_manager(&store).await];
+    let slow = managers[0].run("hot", &PATIENT, async |_| sleep(2 * SECOND).await);
+
+    let clients = Clients { load: 0.6, tries: 2, ..CLIENTS };
+    let (slow, served) = tokio::join!(biased; slow, clients.served(&managers));
+    assert!(slow.is_ok() && served >= 0.9, "{served}");
+}
+
+async fn impatient_client_starves_no_other(store: TestStore) {
+    let managers = [warm_manager(&store).await];
+    let options = PATIENT.on_drop(OnDrop::Cancel);
+
+    const SHORT: &[Duration] = &[ms(10)];
+    let impatient = Clients { load: 1.0, deadlines: SHORT, options, ..CLIENTS };
+    let others = Clients { load: 0.7, ..CLIENTS };
+
+    let (_, served) = tokio::join!(biased; impatient.served(&managers), others.served(&managers));
+    assert!(served >= 0.95, "{served}");
+}
+
+/// Holds the key while `drops` calls give up after a second, and then for `pause`. Returns the order
+/// in which it serves three later calls, by their ages in milliseconds at its release.
+async fn order(store: &TestStore, options: LockOptions, drops: usize, pause: Duration) -> Vec<u64> {
+    let locks = warm_manager(store).await;
+    let holder = locks.acquire("hot", &options).await.expect("it is free");
+
+    for _ in 0..drops {
+        assert!(timeout(SECOND, locks.acquire("hot", &options)).await.is_err());
+    }
+    sleep(pause).await;
+
+    let served = Arc::new(Mutex::new(Vec::new()));
+    let mut calls = JoinSet::new();
+    for (age, until_next) in [(1500, 550), (950, 650), (300, 300)] {
+        let locks = locks.clone();
+        let served = Arc::clone(&served);
+        let body = async move |_: &_| served.lock().expect("no panic").push(age);
+
+        calls.spawn(async move { locks.run("hot", &options, body).await.expect("it is released") });
+        sleep(ms(until_next)).await;
+    }
+
+    drop(holder);
+    calls.join_all().await;
+    served.lock().expect("no panic").clone()
+}
+
+async fn only_a_repeated_and_recent_age_is_passed_over(store: TestStore) {
+    for (drops, pause) in [(0, ms(0)), (1, ms(0)), (2, 9 * SECOND)] {
+        assert_eq!(order(&store, PATIENT, drops, pause).await, [1500, 950, 300], "{drops}");
+    }
+}
+
+async fn waiter_that_is_passed_over_gets_the_lock_later(store: TestStore) {
+    for pause in [ms(0), 8 * SECOND] {
+        assert_eq!(order(&store, PATIENT, 2, pause).await, [1500, 300, 950]);
+    }
+}
+
+async fn fair_waiters_keep_their_order(store: TestStore) {
+    assert_eq!(order(&store, PATIENT.fair(true), 2, ms(0)).await, [1500, 950, 300]);
+}
