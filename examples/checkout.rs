@@ -41,7 +41,7 @@ impl Shop {
 }
 
 /// Sells each buyer one unit, at a price that depends on the stock. It is safe to retry.
-#[cache_lock(prefix = "stock", key = "{id}", timeout = "20s", expire = "10s", bind = lock)]
+#[cache_lock(prefix = "stock", key = "{id}", timeout = "20s", on_drop = "cancel", bind = lock)]
 async fn buy(shop: &Shop, id: &str, buyer: u32) -> Result<bool, Error> {
     let items = lock.fenced(&shop.items);
     let item = items.find_for_update(doc! { "_id": id }).await?.ok_or("no item")?;
@@ -50,7 +50,7 @@ async fn buy(shop: &Shop, id: &str, buyer: u32) -> Result<bool, Error> {
         return Ok(has_bought);
     }
 
-    // The sale is one write, so a disconnect or a crash cannot split it.
+    // The sale is one fenced write, so a disconnect or a crash cannot split it.
     let order = doc! { "buyer": buyer, "price": shop.quote(item.stock).await? };
     let sale = doc! { "$inc": { "stock": -1 }, "$push": { "orders": order } };
     Ok(items.update_one(doc! { "_id": id }, sale).await?)

@@ -32,7 +32,7 @@ edition = "2024"
 tls = ["cache-lock/tls"]
 
 [dependencies]
-cache-lock = { path = "$root", features = ["mongodb", "serde", "tls-no-provider"] }
+cache-lock = { path = "$root", features = ["mongodb", "serde", "tls-no-provider", "tower"] }
 MANIFEST
 cargo add --quiet anyhow axum mongodb rustls thiserror tracing-subscriber
 cargo add --quiet tokio --features macros,net,rt-multi-thread,signal

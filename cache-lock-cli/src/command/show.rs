@@ -188,7 +188,7 @@ fn left(lease: &Lease) -> String {
     let Some(left) = lease.remaining() else { return "no expiry".to_owned() };
     let more = match lease {
         Lease { kept: true, .. } => {
-            "; its holder has finished, and `hold_at_least` or a ticket keeps the lock"
+            "; its holder has ended, and `hold_at_least`, a ticket or the lock delay keeps the lock"
         }
         Lease { retainable: true, .. } => "; the manager may retain it between critical sections",
         _ => "",

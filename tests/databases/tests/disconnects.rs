@@ -109,7 +109,7 @@ async fn release_without_a_delay_loses_updates() -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn body_that_fences_its_writes_has_no_delay() -> Result<(), Error> {
+async fn fenced_body_has_the_delay_too() -> Result<(), Error> {
     let mongo = MongoServer::private();
     let proxy = Proxy::start(mongo.port());
     // Each request stays pending until its call is dropped.
@@ -123,7 +123,7 @@ async fn body_that_fences_its_writes_has_no_delay() -> Result<(), Error> {
     let fenced =
         async |lock: &LockGuard| lock.fenced(&items).find_for_update(doc! { "_id": 7 }).await;
     assert!(timeout(WRITE, locks.run("fenced", &PATIENT, fenced)).await.is_err());
-    assert!(locks.try_lock("fenced").await?.is_some());
+    assert!(locks.try_lock("fenced").await?.is_none());
 
     let transaction = async |lock: &LockGuard| {
         lock.transaction::<_, FenceError>(&db, async |session| {
@@ -132,6 +132,6 @@ async fn body_that_fences_its_writes_has_no_delay() -> Result<(), Error> {
         .await
     };
     assert!(timeout(WRITE, locks.run("transaction", &PATIENT, transaction)).await.is_err());
-    assert!(locks.try_lock("transaction").await?.is_some());
+    assert!(locks.try_lock("transaction").await?.is_none());
     Ok(())
 }

@@ -12,7 +12,7 @@ mod topology;
 
 use self::{
     availability::{check_leases, check_refusals},
-    delay::check_delays,
+    delay::{check_delays, check_wrapped_bodies},
     fleet::check_fleet_items,
     hand_offs::check_hand_offs,
     liveness::{check_callers, check_slow_runtimes, check_waits},
@@ -40,6 +40,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_updates(history, &mut found);
     check_escapes(history, &mut found);
     check_delays(history, &mut found);
+    check_wrapped_bodies(history, &mut found);
 
     check_callers(history, &mut found);
     check_waits(history, &mut found);

@@ -91,6 +91,8 @@ pub(crate) struct Section {
     pub(crate) lost: bool,
     /// Its body was cut off, so its lock has to stay held for the lock delay.
     pub(crate) is_delayed: bool,
+    /// Whether its body has finished, if it ran in `finish_bodies` and kept its lease.
+    pub(crate) has_finished: Option<bool>,
     /// No more reports about this section will arrive.
     pub(crate) closed: bool,
 }

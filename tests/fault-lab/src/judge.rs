@@ -246,6 +246,7 @@ impl Reader {
             end: None,
             lost: false,
             is_delayed: false,
+            has_finished: None,
             closed: false,
         });
     }
@@ -281,7 +282,7 @@ impl Reader {
                 history.lost_updates.extend(lost);
                 Some(Order::Written { section })
             }
-            Report::End { section, at, valid_until, lost, is_delayed } => {
+            Report::End { section, at, valid_until, lost, is_delayed, has_finished } => {
                 let index = self.open.remove(&section)?;
                 let open = &mut history.sections[index];
 
@@ -289,6 +290,7 @@ impl Reader {
                 open.end = Some(at);
                 open.lost = lost;
                 open.is_delayed = is_delayed;
+                open.has_finished = has_finished;
                 open.closed = true;
                 None
             }

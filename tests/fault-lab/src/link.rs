@@ -36,6 +36,7 @@ pub(crate) struct Running {
     valid_until: u64,
     lost: bool,
     is_delayed: bool,
+    pub(crate) has_finished: Option<bool>,
 }
 
 /// What a section has read.
@@ -110,8 +111,14 @@ impl Link {
         let valid_until = begun.valid_until;
         let response = self.request(id, &Report::Begin { section: id, begun });
 
-        let running =
-            Running { link: Arc::clone(self), id, valid_until, lost: false, is_delayed: false };
+        let running = Running {
+            link: Arc::clone(self),
+            id,
+            valid_until,
+            lost: false,
+            is_delayed: false,
+            has_finished: None,
+        };
         (running, response)
     }
 }
@@ -159,7 +166,14 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.link.waiting().remove(&self.id);
-        let Self { id: section, valid_until, lost, is_delayed, .. } = *self;
-        self.link.send(&Report::End { section, at: clock::now(), valid_until, lost, is_delayed });
+        let Self { id: section, valid_until, lost, is_delayed, has_finished, .. } = *self;
+        self.link.send(&Report::End {
+            section,
+            at: clock::now(),
+            valid_until,
+            lost,
+            is_delayed,
+            has_finished,
+        });
     }
 }

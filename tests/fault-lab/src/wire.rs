@@ -135,6 +135,8 @@ pub(crate) enum Report {
         lost: bool,
         /// The section was cut off, and has a lock delay.
         is_delayed: bool,
+        /// Whether its body has finished, if it ran in `finish_bodies`.
+        has_finished: Option<bool>,
     },
     /// A call that did not acquire the lock.
     Refused {

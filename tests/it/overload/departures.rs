@@ -25,6 +25,7 @@ simulated! {
         key_recovers_from_a_slow_section,
         impatient_client_starves_no_other;
     [memory]:
+        four_managers_keep_the_capacity,
         only_a_repeated_and_recent_age_is_passed_over,
         waiter_that_is_passed_over_gets_the_lock_later,
         fair_waiters_keep_their_order;
@@ -89,6 +90,18 @@ impl Clients {
 async fn overload_keeps_the_capacity(store: TestStore) {
     for load in [1.2, 2.0] {
         let served = Clients { load, ..CLIENTS }.served(&[warm_manager(&store).await]).await;
+        assert!(served >= 0.85, "{served} at a load of {load}");
+    }
+}
+
+async fn four_managers_keep_the_capacity(store: TestStore) {
+    let mut managers = Vec::new();
+    for _ in 0..4 {
+        managers.push(warm_manager(&store).await);
+    }
+
+    for load in [1.2, 2.0] {
+        let served = Clients { load, ..CLIENTS }.served(&managers).await;
         assert!(served >= 0.85, "{served} at a load of {load}");
     }
 }

@@ -12,7 +12,11 @@
 //! | `share` | the percentage of `calls` made by the living manager that made the fewest |
 //! | `resumed` | milliseconds from the end of the fault, or from the death, to the next section |
 //! | `errors` | the calls that failed, by the variant of their error |
+//!
+//! The rows `load-..` have clients that wait 1 s for bodies of 20 ms. Their `served` is the share of
+//! the key's capacity, or below it of the clients, that got a result in time.
 
+mod clients;
 mod process;
 mod row;
 mod tally;

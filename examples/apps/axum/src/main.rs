@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use cache_lock::{LockError, LockManager, cache_lock};
+use cache_lock::{FinishBodiesLayer, LockError, LockManager, cache_lock};
 use tokio::{net::TcpListener, signal, sync::Mutex};
 
 /// The state that all handlers share.
@@ -22,7 +22,7 @@ struct App {
 /// Only one reservation of a room runs at a time, across all processes.
 #[cache_lock(
     prefix = "room", key = "{room}", timeout = "500ms", expire = "10s",
-    on_drop = "finish", max_hold = "15s", with = app.locks
+    max_hold = "15s", with = app.locks
 )]
 async fn reserve(
     State(app): State<App>,
@@ -92,6 +92,7 @@ fn router(locks: LockManager) -> Router {
     Router::new()
         .route("/rooms/{room}/{student}", post(reserve))
         .route("/healthz", get(health))
+        .layer(FinishBodiesLayer)
         .with_state(App { locks, rooms: Arc::default() })
 }
 

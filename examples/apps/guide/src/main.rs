@@ -7,7 +7,7 @@ use std::{env, io, time::Duration};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::{Router, http::StatusCode, routing::put};
-use cache_lock::{FenceError, LockError, LockManager};
+use cache_lock::{FenceError, FinishBodiesLayer, LockError, LockManager};
 use mongodb::bson::{Document, doc};
 use mongodb::{Client, Database};
 use tokio::{net::TcpListener, signal};
@@ -60,7 +60,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let stock = doc! { "stock": 100 };
     items.update_one(doc! { "_id": 1 }, doc! { "$setOnInsert": stock }).upsert(true).await?;
 
-    let routes = Router::new().route("/items/{item}/orders/{id}", put(order)).with_state(db);
+    let routes = Router::new()
+        .route("/items/{item}/orders/{id}", put(order))
+        .layer(FinishBodiesLayer)
+        .with_state(db);
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
     let stop = stop_signal()?;
     axum::serve(listener, routes).with_graceful_shutdown(stop).await?;

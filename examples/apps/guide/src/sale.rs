@@ -11,10 +11,7 @@ struct Item {
     stock: i64,
 }
 
-#[cache_lock(
-    prefix = "stock", key = "{item}", timeout = "5s", on_drop = "finish", max_hold = "15s",
-    bind = lock
-)]
+#[cache_lock(prefix = "stock", key = "{item}", timeout = "5s", max_hold = "15s", bind = lock)]
 pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
     let items = db.collection::<Item>("items");
     let items = lock.fenced(&items);

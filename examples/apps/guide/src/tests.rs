@@ -6,7 +6,7 @@ mod responses;
 mod seats;
 mod seats_in_use;
 
-use cache_lock::LockManager;
+use cache_lock::{LockManager, finish_bodies};
 use mongodb::bson::{Bson, Document, doc};
 use mongodb::{Client, Database};
 use test_support::{MongoServer, RedisServer, leave_out};
@@ -42,7 +42,7 @@ where
         let call = || {
             let locks = locks.clone();
             let buying = buy(db.clone(), 1, id.to_string());
-            tokio::spawn(async move { locks.scope(buying).await })
+            tokio::spawn(async move { locks.scope(finish_bodies(buying)).await })
         };
 
         let disconnecting = call();

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{
     availability::{calm_refusals, calm_sections},
-    delay::delayed_until,
+    delay::{delayed_until, has_finished},
     fleet::{remote_results, spanning_groups},
     hand_offs::{HAND_OFFS, judged_hand_offs},
     liveness::{LATENESS, shares, undisturbed_slow_runtimes},
@@ -118,6 +118,7 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
         Rule::DelayedLockTaken => pairs(&|earlier, next| {
             delayed_until(history, earlier).is_some_and(|until| next.called < until) && counts(next)
         }),
+        Rule::WrappedBodyCutOff => sections(&|section| has_finished(history, section).is_some()),
         Rule::TokenTwice | Rule::FencedUpdateLost => pairs(&have_tokens),
         Rule::TokenFell => pairs(&|earlier, next| have_tokens(earlier, next) && counts(next)),
         Rule::CallerLate => {

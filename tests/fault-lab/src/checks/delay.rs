@@ -1,4 +1,5 @@
-//! The rule that the lock of a body that was cut off stays held for the lock delay.
+//! The rules on dropped calls: a body in `finish_bodies` finishes, and the lock of a body that was
+//! cut off stays held for the lock delay.
 //!
 //! The rules on waiting count from the end of that delay, so they check that the lock is free then.
 
@@ -29,6 +30,22 @@ pub(super) fn check_delays(history: &History, found: &mut Vec<Violation>) {
     }
 }
 
+pub(super) fn check_wrapped_bodies(history: &History, found: &mut Vec<Violation>) {
+    for section in &history.sections {
+        if has_finished(history, section) == Some(false) {
+            let text =
+                format!("a body in `finish_bodies` was cut off: {}", describe(history, section));
+            let key = Some(section.key);
+            found.push(Violation { rule: Rule::WrappedBodyCutOff, at: section.begin, text, key });
+        }
+    }
+}
+
+/// Whether a body in `finish_bodies` has finished. A fault may use up its time, and excuses it.
+pub(super) fn has_finished(history: &History, section: &Section) -> Option<bool> {
+    section.has_finished.filter(|_| history.is_quiet(section.begin, section.gone_by()))
+}
+
 /// The time until which the lock of a section that was cut off must stay held.
 pub(super) fn delayed_until(history: &History, section: &Section) -> Option<u64> {
     if !section.is_delayed {
@@ -42,7 +59,7 @@ pub(super) fn delayed_until(history: &History, section: &Section) -> Option<u64>
         return Some(end);
     }
 
-    // A lease without renewal is released this long before its end, so that no loss is counted.
+    // The delay ends with a lease that is not renewed. A worker of a1f3da0e releases this long before.
     let drift = section.expire / 100 + millis(2);
     Some(end.min(section.valid_until.saturating_sub(drift)))
 }

@@ -21,6 +21,7 @@ pub(crate) enum Rule {
     EscapedBodyRan,
     KeptLockTaken,
     DelayedLockTaken,
+    WrappedBodyCutOff,
     TokenTwice,
     TokenFell,
     FencedUpdateLost,
@@ -46,11 +47,12 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 26] = [
+    pub(crate) const ALL: [Self; 27] = [
         Self::Overlap,
         Self::EscapedBodyRan,
         Self::KeptLockTaken,
         Self::DelayedLockTaken,
+        Self::WrappedBodyCutOff,
         Self::TokenTwice,
         Self::TokenFell,
         Self::FencedUpdateLost,
@@ -81,6 +83,7 @@ impl Rule {
             Self::EscapedBodyRan => "no inner body runs after the release",
             Self::KeptLockTaken => "kept locks stay taken",
             Self::DelayedLockTaken => "dropped bodies keep their locks",
+            Self::WrappedBodyCutOff => "finish_bodies finishes bodies",
             Self::TokenTwice => "tokens are unique",
             Self::TokenFell => "tokens rise",
             Self::FencedUpdateLost => "no fenced update is lost",

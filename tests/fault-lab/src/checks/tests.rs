@@ -34,6 +34,7 @@ fn section(process: u16, token: i64, begin: u64, end: u64) -> Section {
         end: Some(millis(end)),
         lost: false,
         is_delayed: false,
+        has_finished: None,
         closed: true,
     }
 }

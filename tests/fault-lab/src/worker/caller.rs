@@ -4,12 +4,13 @@ use std::{convert::Infallible, ops::ControlFlow, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockKey, LockOptions, SingleFlight, SingleFlightError, UnfencedGuard,
+    finish_bodies,
 };
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, watch},
+    sync::{oneshot, watch},
     time::{sleep, timeout},
 };
 
@@ -131,8 +132,9 @@ impl Caller {
             .renew(plan.renew)
             .retain(plan.retain)
             .hold_at_least(plan.hold_at_least)
-            .on_drop(plan.on_drop)
             .fair(is_fair);
+        // `finish_bodies` leaves a call alone that has set this option.
+        let options = if plan.is_wrapped { options } else { options.on_drop(plan.on_drop) };
 
         let _parked =
             if plan.key.group == Group::Parked { Some(self.park(plan).await) } else { None };
@@ -184,16 +186,22 @@ impl Caller {
         let fenced: bool = random.random();
         let reckless = random.random_bool(0.2);
 
-        let started = Notify::new();
-        let body = async |guard: &LockGuard| {
-            started.notify_one();
+        let (started, has_started) = oneshot::channel();
+        let caller = self.clone();
+        let body = async move |guard: &LockGuard| {
+            let _ = started.send(());
             let token = fenced.then(|| guard.token().as_i64());
-            self.section(guard, token, plan, called, reckless).await;
+            caller.section(guard, token, plan, called, reckless).await;
         };
 
+        let locks = self.locks.clone();
+        let options = *options;
+        let call = async move { locks.run(key, &options, body).await };
+        let call = async { if plan.is_wrapped { finish_bodies(call).await } else { call.await } };
+
         tokio::select! {
-            result = self.locks.run(key, options, body) => result,
-            () = started.notified(), if plan.drops_body => Ok(()),
+            result = call => result,
+            Ok(()) = has_started, if plan.drops_body => Ok(()),
         }
     }
 

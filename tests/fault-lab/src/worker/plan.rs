@@ -37,6 +37,8 @@ pub(super) struct Plan {
     pub(super) cancel: Option<Duration>,
     /// A call of [`Kind::Body`] is dropped as soon as its body has started.
     pub(super) drops_body: bool,
+    /// Such a call runs in `finish_bodies`.
+    pub(super) is_wrapped: bool,
     pub(super) on_drop: OnDrop,
 }
 
@@ -48,6 +50,8 @@ impl Plan {
         let kinds = [Kind::Guard, Kind::Unfenced, Kind::Body, Kind::Blocking];
         let is_kept = number < KEPT_RELAYS;
         let kind = if is_kept { Kind::Kept } else { kinds[random.random_range(0..kinds.len())] };
+        // Few of the other cancellations hit a body for whose lock another caller waits.
+        let drops_body = random.random_bool(0.5);
 
         Self {
             kind,
@@ -59,15 +63,16 @@ impl Plan {
             hold_at_least: if is_kept { time } else { Duration::ZERO },
             hold: if is_kept { Duration::ZERO } else { time },
             cancel: None,
-            // Few of the other cancellations hit a body for whose lock another caller waits.
-            drops_body: random.random_bool(0.25),
+            drops_body,
+            is_wrapped: drops_body && kind == Kind::Body && random.random(),
             on_drop: OnDrop::Delay,
         }
     }
 
     /// Whether the lock has to stay held if the section is cut off.
     pub(super) fn has_lock_delay(&self) -> bool {
-        let is_body = matches!(self.kind, Kind::Body | Kind::Reentrant | Kind::Combined);
+        let is_body =
+            matches!(self.kind, Kind::Body | Kind::Reentrant | Kind::Combined | Kind::Leader);
         is_body && self.on_drop == OnDrop::Delay
     }
 
@@ -76,6 +81,7 @@ impl Plan {
         let plan = Self {
             kind: Kind::Permit,
             key: Key { group: Group::Wide, number: 0 },
+            is_wrapped: false,
             ..Self::relay(KEPT_RELAYS, random)
         };
         if waits { plan } else { Self { timeout: Duration::ZERO, hold: Duration::ZERO, ..plan } }
@@ -163,6 +169,7 @@ impl Plan {
             hold,
             cancel,
             drops_body: false,
+            is_wrapped: false,
             on_drop,
         }
     }

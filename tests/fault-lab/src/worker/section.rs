@@ -64,10 +64,9 @@ impl Caller {
             is_renewed: plan.renew && !plan.kind.is_group() && plan.kind != Kind::Escaped,
         });
 
-        let mut watched =
-            Watched { running, remaining: &remaining, needs_delay: plan.has_lock_delay() };
+        let mut watched = Watched { running, remaining: &remaining, plan, has_finished: false };
         watched.work(response, plan, reckless).await;
-        watched.needs_delay = false;
+        watched.has_finished = true;
     }
 }
 
@@ -75,7 +74,8 @@ impl Caller {
 struct Watched<F: Fn() -> Duration> {
     running: Running,
     remaining: F,
-    needs_delay: bool,
+    plan: Plan,
+    has_finished: bool,
 }
 
 impl<F: Fn() -> Duration> Watched<F> {
@@ -111,7 +111,12 @@ impl<F: Fn() -> Duration> Watched<F> {
 impl<F: Fn() -> Duration> Drop for Watched<F> {
     fn drop(&mut self) {
         // A body that is cancelled by a loss has no lock to keep.
-        if self.needs_delay && !(self.remaining)().is_zero() {
+        if (self.remaining)().is_zero() {
+            return;
+        }
+
+        self.running.has_finished = self.plan.is_wrapped.then_some(self.has_finished);
+        if !self.has_finished && self.plan.has_lock_delay() {
             self.running.delayed();
         }
     }

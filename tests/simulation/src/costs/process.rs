@@ -15,10 +15,8 @@ use super::workloads::{Call, LongBody, ms};
 
 /// The manual's shortest lease for an outage of 2 s. All other options keep their defaults.
 pub(super) const EXPIRE: Duration = ms(4000);
-const OPTIONS: LockOptions = LockOptions::new().expire(EXPIRE);
+pub(super) const OPTIONS: LockOptions = LockOptions::new().expire(EXPIRE);
 
-/// The number of the section that [`LongBody::Once`] makes long.
-const SLOW_SECTION: u64 = 2000;
 /// An empty body takes about 10 µs with its hand-over, which is less than the clock's resolution. So
 /// one in this many takes a millisecond. Otherwise a manager without rivals would stop the clock.
 const EMPTY_BODIES_PER_TICK: u64 = 100;
@@ -92,6 +90,7 @@ impl Process {
             Call::Fleet => locks.scope(fleet(Arc::clone(self), vec![0])).await.map(drop),
             Call::Flight => self.flight(ms(100)).await,
             Call::ColdStart => self.flight(ms(60_000)).await,
+            Call::Clients(_) => unreachable!("they make no loop of calls"),
         }
     }
 
@@ -106,7 +105,7 @@ impl Process {
         value.map(drop).map_err(SingleFlightError::into_inner)
     }
 
-    async fn section(&self) {
+    pub(super) async fn section(&self) {
         if self.tally().begin_section(self.number) == Fate::Dies {
             for path in &self.paths {
                 path.refuse();
@@ -124,7 +123,11 @@ impl Process {
         match self.long_body {
             Some(LongBody::Half(time)) if fastrand::bool() => time,
             Some(LongBody::OnePercent(time)) if fastrand::u8(..100) == 0 => time,
-            Some(LongBody::Once(time)) if number == SLOW_SECTION => time,
+            Some(LongBody::Once(time, slow))
+                if number == slow && self.tally().take_slow_section() =>
+            {
+                time
+            }
             _ if self.body.is_zero() && number.is_multiple_of(EMPTY_BODIES_PER_TICK) => ms(1),
             _ => self.body,
         }

@@ -86,6 +86,9 @@ impl Row {
         let has_faults = self.workload.has_faults && is_distant;
 
         match self.condition {
+            Condition::Healthy if matches!(self.workload.managers[0].0, Call::Clients(_)) => {
+                self.store == Store::Pushes && !is_distant
+            }
             // Elsewhere, a turn has thousands of such sections.
             Condition::Healthy if self.workload.body.is_zero() => {
                 is_distant && self.store == Store::Pushes
@@ -132,7 +135,13 @@ impl Row {
         let mut callers = JoinSet::new();
         for (process, &(call, count)) in processes.iter().zip(managers) {
             for _ in 0..count {
-                callers.spawn_local(Arc::clone(process).call_in_loop(call));
+                let process = Arc::clone(process);
+                match call {
+                    Call::Clients(clients) => callers.spawn_local(
+                        process.serve(clients, self.time_per_call() * managers.len() as u32),
+                    ),
+                    _ => callers.spawn_local(process.call_in_loop(call)),
+                };
             }
         }
 
@@ -144,7 +153,18 @@ impl Row {
         // A starved call may still be waiting, and must count as the longest.
         processes[0].tally().stop_counting();
         sleep(EXPIRE.max(length)).await;
-        processes[0].tally().figures(managers.len(), requests)
+
+        let tally = processes[0].tally();
+        let served = tally.served(length.div_duration_f64(self.time_per_call()));
+        let served = served.map(|share| format!(" served={share:.2}")).unwrap_or_default();
+        tally.figures(managers.len(), requests) + &served
+    }
+
+    /// The inverse of the key's capacity. A body of 20 ms is a turn, so with several managers, a release
+    /// and a claim follow each section.
+    fn time_per_call(&self) -> Duration {
+        let has_hand_offs = self.workload.managers.len() > 1;
+        self.workload.body + if has_hand_offs { 2 * self.round_trip } else { Duration::ZERO }
     }
 
     async fn connect(&self, servers: &[RedisServer]) -> (LockManager, Vec<Proxy>) {

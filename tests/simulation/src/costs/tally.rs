@@ -16,6 +16,7 @@ pub(super) enum Fate {
 #[derive(Default)]
 pub(super) struct Tally {
     sections: u64,
+    clients: u64,
     /// The successful calls of each manager.
     calls: BTreeMap<usize, u64>,
     errors: BTreeMap<String, u64>,
@@ -24,6 +25,7 @@ pub(super) struct Tally {
     fault_ended: Option<Instant>,
     next_holder_dies: bool,
     dead: Option<usize>,
+    has_had_slow_section: bool,
     has_ended: bool,
 }
 
@@ -47,6 +49,21 @@ impl Tally {
 
     pub(super) fn is_counting(&self) -> bool {
         !self.has_ended
+    }
+
+    /// Returns true only once. A section that is dropped does not count, so its number is used again.
+    pub(super) fn take_slow_section(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_had_slow_section, true)
+    }
+
+    pub(super) fn count_client(&mut self) {
+        self.clients += 1;
+    }
+
+    /// The successful calls as a share of the clients, or of `capacity` if that is less.
+    pub(super) fn served(&self, capacity: f64) -> Option<f64> {
+        let calls: u64 = self.calls.values().sum();
+        (self.clients > 0).then(|| calls as f64 / capacity.min(self.clients as f64))
     }
 
     pub(super) fn sections(&self) -> u64 {

@@ -20,8 +20,8 @@ pub(super) struct Workload {
 pub(super) enum LongBody {
     Half(Duration),
     OnePercent(Duration),
-    /// One section, when all managers have had several turns.
-    Once(Duration),
+    /// The section with this number, by which all managers have had several turns.
+    Once(Duration, u64),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,6 +48,27 @@ pub(super) enum Call {
     Flight,
     /// One call of a flight whose value stays.
     ColdStart,
+    /// Calls that arrive at a fixed rate, and that their clients drop after a second.
+    Clients(Clients),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Clients {
+    /// The rate of all managers' calls, in percent of the key's capacity.
+    pub(super) load: u32,
+    pub(super) on_drop: Dropped,
+    /// How often a client sends its call.
+    pub(super) tries: u8,
+    /// How many more calls arrive together after two seconds.
+    pub(super) burst: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dropped {
+    Delay,
+    Finish,
+    /// The call runs in `finish_bodies`.
+    Wrapped,
 }
 
 pub(super) const WORKLOADS: &[Workload] = &[
@@ -76,9 +97,28 @@ pub(super) const WORKLOADS: &[Workload] = &[
         long_body: Some(LongBody::Half(ms(200))),
         ..healthy("mixed-bodies", MIXED, ms(20), ms(20_000))
     },
-    empty_bodies("one-slow-section", LongBody::Once(ms(300))),
+    empty_bodies("one-slow-section", LongBody::Once(ms(300), 2000)),
     empty_bodies("rare-slow-sections", LongBody::OnePercent(ms(40))),
+    clients("load-1.2", &[(Call::Clients(MILD), 1)]),
+    clients("load-2", &[(Call::Clients(DOUBLE), 1)]),
+    clients("load-1.2-managers", &[(Call::Clients(MILD), 1); 4]),
+    clients("load-2-managers", &[(Call::Clients(DOUBLE), 1); 4]),
+    clients("load-2-sixteen", &[(Call::Clients(DOUBLE), 1); 16]),
+    clients("load-2-finish", &[(Call::Clients(Clients { on_drop: Dropped::Finish, ..DOUBLE }), 1)]),
+    clients(
+        "load-2-wrapped",
+        &[(Call::Clients(Clients { on_drop: Dropped::Wrapped, ..DOUBLE }), 1)],
+    ),
+    clients("load-0.6-burst", &[(Call::Clients(Clients { burst: 200, ..RETRYING }), 1)]),
+    Workload {
+        long_body: Some(LongBody::Once(ms(2000), 60)),
+        ..clients("load-0.6-slow-section", &[(Call::Clients(RETRYING), 1)])
+    },
 ];
+
+const DOUBLE: Clients = Clients { load: 200, on_drop: Dropped::Delay, tries: 1, burst: 0 };
+const MILD: Clients = Clients { load: 120, ..DOUBLE };
+const RETRYING: Clients = Clients { load: 60, tries: 2, ..DOUBLE };
 
 const MIXED: &[(Call, usize)] =
     &[(Call::Patient, 3), (Call::Patient, 3), (Call::Patient, 3), (Call::Hurried, 1)];
@@ -99,6 +139,10 @@ const fn healthy(
 const fn empty_bodies(name: &'static str, long_body: LongBody) -> Workload {
     let workload = healthy(name, &[(Call::Unfenced, 16); 4], Duration::ZERO, ms(10_000));
     Workload { long_body: Some(long_body), ..workload }
+}
+
+const fn clients(name: &'static str, managers: &'static [(Call, usize)]) -> Workload {
+    healthy(name, managers, ms(20), ms(60_000))
 }
 
 pub(super) const fn ms(milliseconds: u64) -> Duration {

@@ -12,6 +12,8 @@ pub(crate) enum Form {
     /// A body that never reads its fencing token.
     Body,
     BodyWithToken,
+    /// A body in `finish_bodies`.
+    WrappedBody,
 }
 
 impl Plan {
@@ -26,7 +28,10 @@ impl Plan {
         for job in &mut self.jobs {
             let request = &mut job.request;
             if has_bodies && request.kind.has_forms() && request.form == Form::Guard {
-                request.form = pick(random, &[Form::Guard, Form::Body, Form::BodyWithToken]);
+                request.form = pick(
+                    random,
+                    &[Form::Guard, Form::Body, Form::BodyWithToken, Form::WrappedBody],
+                );
             }
 
             let is_grouped = request.kind.is_grouped();

@@ -81,18 +81,45 @@ impl Plan {
         self.faults = vec![Fault::on_first_server(FaultKind::Flush, span, vec![0, 1, 2])];
     }
 
-    /// The same with bodies that use no fencing token, whose calls have to report the loss.
+    /// Each of three processes runs bodies on a key of its own, and all records vanish. No other
+    /// caller makes a manager check its lock, so only the releases find that.
     pub(super) fn make_eviction_of_bodies(&mut self, random: &mut Rng) {
+        self.make_eviction(random);
         self.setup.kinds = vec![Kind::Fenced];
-        let first = &mut self.jobs[0].request;
-        *first = Request {
+
+        let forms = [Form::Body, Form::BodyWithToken, Form::WrappedBody];
+        self.jobs = (0..3)
+            .map(|process| {
+                let keys = vec![Key::lock(process as u8)];
+                let form = forms[process];
+                let template = self.patient_request(process);
+                let request = Request { kind: Kind::Fenced, keys, form, hold: 120, ..template };
+                Job { at: 0, times: 10, request }
+            })
+            .collect();
+    }
+
+    /// Two processes get twice the calls that one key can serve, from clients that wait a second.
+    pub(super) fn make_overload(&mut self, random: &mut Rng) {
+        self.setup.latencies = (0..2).map(|_| vec![random.u64(..=1)]).collect();
+        self.setup.kinds = vec![Kind::Fenced];
+        self.setup.is_overloaded = true;
+        self.faults.clear();
+
+        let template = Request {
             kind: Kind::Fenced,
             keys: vec![Key::lock(0)],
-            form: Form::Body,
-            ..first.clone()
+            form: pick(random, &[Form::Body, Form::WrappedBody]),
+            manner: Manner::CancelsAfter(1000),
+            hold: 50,
+            ..self.patient_request(0)
         };
-
-        self.make_eviction(random);
+        self.jobs = (0..400)
+            .map(|number| {
+                let request = Request { process: random.usize(..2), ..template.clone() };
+                Job { at: 25 * number, times: 1, request }
+            })
+            .collect();
     }
 
     fn patient_request(&self, process: usize) -> Request {

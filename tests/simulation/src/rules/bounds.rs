@@ -15,6 +15,8 @@ pub(super) const BAR: Millis = 1400;
 pub(super) const HEAD_START: Millis = 100;
 /// How long a lock stays held after its body was cut off.
 pub(super) const LOCK_DELAY: Millis = 1000;
+/// How long a dropped call affects the order of the waiters.
+pub(super) const DEPARTURE_MEMORY: Millis = 10_000;
 /// The longest pause between two polls.
 pub(super) const POLL: Millis = 64;
 /// How long a quorum's round waits for a server that hangs.

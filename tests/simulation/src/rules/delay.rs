@@ -50,18 +50,17 @@ impl Run<'_> {
     }
 
     fn earliest_release(&self, section: &Section, delay: Span) -> Millis {
-        // The manager releases a lease this long before its end, so that no loss is counted.
-        let drift = self.setup.lease / 100 + 2 + ROUNDING;
-        let without_renewal = section.valid_until.saturating_sub(drift);
+        // If the request to keep the lock fails, the record still outlasts the lease.
+        let without_renewal = section.valid_until.saturating_sub(ROUNDING);
 
         let requested = self.earliest_request(section);
-        let is_renewed = section.kind != Kind::Unrenewed
+        let is_kept = section.kind != Kind::Unrenewed
             && self.is_healthy(section.process, Span::new(requested, delay.to));
 
-        let lease_ends = if !is_renewed {
+        let lease_ends = if !is_kept {
             without_renewal
         } else if self.has_max_hold(section) {
-            without_renewal.max(requested + self.setup.lease - 2 * drift)
+            without_renewal.max(requested + self.setup.lease - ROUNDING)
         } else {
             delay.to
         };

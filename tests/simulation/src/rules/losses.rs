@@ -24,29 +24,19 @@ impl Run<'_> {
         }
     }
 
-    /// A body that has completed returns `Lost` if its own release finds the record gone, unless it
-    /// has used its fencing token.
+    /// A body that has completed returns `Lost` if its own release finds the record gone, whether or
+    /// not it has read its fencing token.
     fn check_reported_loss(&self, section: &Section, findings: &mut Findings) {
         let call = &self.history.calls[section.call];
-        if call.request.form == Form::Guard
-            || !section.is_complete
-            || call.outcome == Outcome::Dropped
+        let has_returned = section.is_complete && call.outcome != Outcome::Dropped;
+
+        if call.request.form != Form::Guard
+            && has_returned
+            && self.is_flushed(section)
+            && self.awaits_release(call, section)
         {
-            return;
-        }
-
-        let is_lost = call.outcome == Outcome::Lost;
-        let is_right = if call.request.form == Form::BodyWithToken {
-            !is_lost
-        } else if self.is_flushed(section) && self.awaits_release(call, section) {
-            is_lost
-        } else {
-            return;
-        };
-
-        // Only a section that has lost its record could have returned the wrong outcome.
-        if !is_right || self.is_flushed(section) {
-            findings.check(Rule::ReportedLoss, is_right, || format!("{call:?} ran {section:?}"));
+            let is_lost = call.outcome == Outcome::Lost;
+            findings.check(Rule::ReportedLoss, is_lost, || format!("{call:?} ran {section:?}"));
         }
     }
 
@@ -68,6 +58,7 @@ impl Run<'_> {
         let has_local_waiter = self.calls(section.key).any(|other| {
             other.id != call.id
                 && other.request.process == section.process
+                && other.span.from < call.span.to
                 && other.wait().overlaps(Span::new(section.span.to, call.span.to))
         });
 

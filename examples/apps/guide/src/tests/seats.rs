@@ -54,7 +54,7 @@ fn wallet_key(user: &str) -> LockKey {
 /// Returns false if a seat is taken, the balance is too low, or the ID is another order's.
 #[cache_lock(
     keys = ids.iter().map(seat_key).chain([wallet_key(&user)]),
-    timeout = "5s", on_drop = "finish", max_hold = "15s", bind = locks
+    timeout = "5s", max_hold = "15s", bind = locks
 )]
 pub(crate) async fn pay(
     db: Database,
@@ -126,7 +126,7 @@ pub(crate) async fn price(
     locks.single_flight(key, &PRICE, read).await.map_err(|error| error.into_inner())
 }
 
-#[cache_lock(prefix = "seat", key = "{seat}", on_drop = "finish", max_hold = "15s", bind = lock)]
+#[cache_lock(prefix = "seat", key = "{seat}", max_hold = "15s", bind = lock)]
 pub(crate) async fn set_price(
     locks: LockManager,
     db: Database,

@@ -204,3 +204,27 @@ async fn writes_of_deleted_documents_fail() {
     write_of_a_deleted_document_fails(local().await).await;
     in_mongodb(write_of_a_deleted_document_fails).await;
 }
+
+/// Only its release finds the loss, so the call returns `Lost` although its writes were accepted.
+#[tokio::test]
+async fn books_agree_after_a_loss_whose_writes_were_accepted() {
+    let redis = test_support::RedisServer::start();
+    let locks = LockManager::connect(&redis.url()).await.expect("Redis runs");
+    let hostel = Hostel { locks, ..local().await };
+
+    for (round, (call, index, step, _)) in all_steps().enumerate() {
+        call.prepare(&hostel, round).await;
+        let (slow, mut reached) = step_by_step(&hostel);
+        let mut running = Box::pin(call.make(&slow, round));
+        let stopped = stop_at(&mut running, &mut reached, index).await.ok();
+
+        redis.cli(&["FLUSHDB"]);
+        drop((reached, stopped));
+        let error = running.await.expect_err("the lock is lost");
+        assert!(error.leaves_open(), "{call:?} after {step:?}: {error}");
+
+        recover(&hostel).await;
+        sound(&read_snapshot(&hostel).await);
+        assert!(matches!(hostel.cancel("ann").await, Ok(_) | Err(HostelError::NoBed)));
+    }
+}

@@ -43,3 +43,15 @@ fn lock_that_stays_taken_after_its_delay_is_found() {
     assert_eq!(rules(&after_drop(2_610)), []);
     assert_eq!(rules(&after_drop(2_611)), [Rule::FreeLockMissed]);
 }
+
+#[test]
+fn wrapped_body_that_is_cut_off_is_found() {
+    let mut history = after_drop(1_100);
+    assert_eq!(status(&history, Rule::WrappedBodyCutOff), Status::NotChecked);
+
+    history.sections[0].has_finished = Some(true);
+    assert_eq!(status(&history, Rule::WrappedBodyCutOff), Status::Checked);
+
+    history.sections[0].has_finished = Some(false);
+    assert_eq!(rules(&history), [Rule::WrappedBodyCutOff]);
+}
