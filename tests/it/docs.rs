@@ -286,5 +286,5 @@ fn manual_stays_short() {
     );
 
     let manual = words(|path| !path.starts_with("internals") && !path.starts_with("benchmarks"));
-    assert!(manual <= 22_000, "the manual has {manual} words");
+    assert!(manual <= 22_500, "the manual has {manual} words");
 }

@@ -86,6 +86,23 @@ impl Request {
             driver.within(end(&last), body_ended).await;
         }
     }
+
+    async fn stop_call(self: Arc<Self>) {
+        let Some((dropped, driver)) = self.dropped.get() else { return };
+        let expire = self.bodies.lock().values().map(|body| body.expire).max().unwrap_or_default();
+
+        // A body that is still running after a while may depend on this call, as in a buffered stream
+        // that is polled only between calls. The call then goes on, if half of the time is left for it.
+        let is_early = Instant::now() < *dropped + expire / 2;
+        let patience = if is_early { *dropped + expire / 10 } else { Instant::FAR };
+        if driver.within(patience, self.wait_for_bodies()).await.is_none() {
+            return;
+        }
+
+        // The request is dropped here, unless this call blocks its task, as in `block_on`. It must
+        // then go on, or the thread would hang.
+        driver.sleep_until(Instant::now() + LAST_WAIT).await;
+    }
 }
 
 fn current() -> Option<Arc<Request>> {
@@ -105,19 +122,10 @@ pub(crate) fn is_in_dropped_request() -> bool {
 /// Stops a new call of a dropped request. Otherwise a loop of calls could always have a running body,
 /// and would never end.
 pub(crate) async fn stop_if_dropped() {
-    let Some(request) = current().filter(|request| request.dropped.get().is_some()) else { return };
-
-    // Boxed, so that the user's future stays small.
-    Box::pin(async move {
-        request.wait_for_bodies().await;
-
-        // The request is dropped here, unless this call blocks its task, as in `block_on`. It must
-        // then go on, or the thread would hang.
-        if let Some((_, driver)) = request.dropped.get() {
-            driver.sleep_until(Instant::now() + LAST_WAIT).await;
-        }
-    })
-    .await;
+    if let Some(request) = current().filter(|request| request.dropped.get().is_some()) {
+        // Boxed, so that the user's future stays small.
+        Box::pin(request.stop_call()).await;
+    }
 }
 
 /// Makes the request wait for a body, until it is dropped.

@@ -168,8 +168,13 @@ impl Machine<'_> {
     /// ends.
     pub(crate) fn leave(&mut self, waiter: &Arc<Waiter>) {
         // A group or a flight drops a wait that it no longer needs, although its callers stay.
-        if !matches!(waiter.settings.role, Role::Group | Role::Flight { .. }) {
-            self.note_departure(self.env.now - waiter.arrived);
+        let has_left = !matches!(waiter.settings.role, Role::Group | Role::Flight { .. });
+        let age = self.env.now - waiter.arrived;
+
+        // Such a drop would renew its own cause, and the order of arrival would never return.
+        let section = self.queue.mean_section.get().unwrap_or_default();
+        if has_left && !self.queue.waiters.was_passed_over_in_vain(waiter, age, section) {
+            self.note_departure(age);
         }
 
         match waiter.leave() {
@@ -198,6 +203,7 @@ impl Machine<'_> {
         self.queue.waiters.remove(waiter);
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
+            self.yield_after_delay();
         }
     }
 

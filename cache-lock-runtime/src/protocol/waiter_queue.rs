@@ -26,6 +26,8 @@ pub(super) struct WaiterQueue {
     fenced: usize,
     /// How many waiters are fair.
     fair: usize,
+    /// The waiters with a lower serial number have been passed over.
+    passed_over_below: u64,
     pub(super) departures: Departures,
 }
 
@@ -120,8 +122,21 @@ impl WaiterQueue {
         }
 
         let passed_over = (!Arc::ptr_eq(chosen, oldest)).then(|| now - oldest.arrived);
-        self.front = self.take_other(chosen.serial());
+        let serial = chosen.serial();
+        self.passed_over_below = self.passed_over_below.max(serial);
+        self.front = self.take_other(serial);
         passed_over
+    }
+
+    /// Whether a waiter was passed over, although the whole queue takes less time than it has waited.
+    pub(super) fn was_passed_over_in_vain(
+        &self,
+        waiter: &Waiter,
+        age: Duration,
+        section: Duration,
+    ) -> bool {
+        let waiters = u32::try_from(self.others.len() + 1).unwrap_or(u32::MAX);
+        waiter.serial() < self.passed_over_below && section.saturating_mul(waiters) < age
     }
 
     pub(super) fn pop_front(&mut self) -> Option<Arc<Waiter>> {

@@ -28,8 +28,8 @@ use crate::{
 ///
 /// A web server drops a request when its client disconnects, which can stop a body between two
 /// writes. With this wrapper, a future that is dropped while a body runs moves to a tokio task. Once
-/// no body runs, it is dropped at its next `await`, and until then it starts no new call outside
-/// those bodies. A future that only waits for a lock is dropped at once. With the feature `tower`,
+/// no body runs, it is dropped at its next `await`, so a handler should log an error before it returns
+/// it. A future that only waits for a lock is dropped at once. With the feature `tower`,
 /// `FinishBodiesLayer` wraps each request of axum or tonic.
 ///
 /// ```
@@ -58,7 +58,9 @@ use crate::{
 /// it. So do the tasks that the future spawns.
 ///
 /// A body may continue until its `max_hold`, or without one, for `expire` from the drop. It is then
-/// cut off with a warning. [`drain`](crate::LockManager::drain) waits for it like for any other body.
+/// cut off with a warning, whatever its `on_lost`. A new call outside the running bodies starts only
+/// between a tenth and half of `expire` after the drop, since those may depend on it.
+/// [`drain`](crate::LockManager::drain) waits for it like for any other body.
 ///
 /// Put a timeout outside the wrapper, since one inside it still drops the body. Put concurrency limits
 /// and task-locals inside, so that they move to the task too.

@@ -9,8 +9,11 @@ use super::finish_bodies::{FinishBodies, finish_bodies};
 
 /// Applies [`finish_bodies`] to each request, so that a disconnect stops no locked body.
 ///
-/// In axum, call `.layer(FinishBodiesLayer)` on the router, after its routes. In tonic, call it on
-/// `Server::builder()`. It covers a request until its response begins, and so not a streamed body.
+/// It covers a request until its response begins, and so not a streamed body.
+///
+/// In axum, call `.layer(FinishBodiesLayer)` on the router, after its routes. A layer that you add
+/// later is further outside. In tonic, call it on `Server::builder()`. There, as in tower's
+/// `ServiceBuilder`, a later layer is further inside, and the builder's own limits are outside.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FinishBodiesLayer;
 

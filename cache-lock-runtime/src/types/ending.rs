@@ -47,8 +47,10 @@ pub(crate) enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disposal {
     Release,
-    /// The server keeps the lock until this time, for the lock delay or a ticket.
+    /// The server keeps the lock until this time, for the lock delay.
     Delay(Instant),
+    /// The same for a ticket, whose adopter usually releases the lock before then.
+    Ticket(Instant),
     /// The same for `hold_at_least`. If that request fails, a job may run twice, so the caller and a
     /// drain wait for its retries.
     Keep(Instant),
@@ -58,7 +60,7 @@ impl Disposal {
     pub(crate) fn kept_until(self) -> Option<Instant> {
         match self {
             Self::Release => None,
-            Self::Delay(until) | Self::Keep(until) => Some(until),
+            Self::Delay(until) | Self::Ticket(until) | Self::Keep(until) => Some(until),
         }
     }
 }
@@ -96,7 +98,7 @@ pub(crate) fn decide(stage: Stage, settings: &Settings, times: Times) -> Verdict
     let hold_end = times.acquired + settings.hold_at_least;
 
     let lock = match stage {
-        Stage::Ticket(until) => Disposal::Delay(until),
+        Stage::Ticket(until) => Disposal::Ticket(until),
         _ if has_run && times.now < hold_end => Disposal::Keep(hold_end.max(delay_end)),
         _ if times.now < delay_end => Disposal::Delay(delay_end),
         _ => Disposal::Release,

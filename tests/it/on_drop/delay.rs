@@ -33,12 +33,12 @@ simulated! {
         parked_body_has_its_delay_after_a_shutdown,
         minimum_hold_and_delay_both_apply;
     without_quorum: other_holders_have_no_delay, set_that_has_lost_a_key_delays_the_others;
-    [redis]: waiting_caller_has_no_delay;
+    [redis]: waiting_caller_has_no_delay, other_process_has_its_turn_after_a_delay;
     alone: exit_during_the_delay_leaves_no_lease, failed_delay_is_no_failed_minimum_hold;
 }
 
-/// The time of a hand-off. On a quorum, the next holder polls.
-const HAND_OFF: Duration = ms(90);
+/// The time of a hand-off. The manager of the dropped body first yields for 100 ms.
+const HAND_OFF: Duration = ms(130);
 
 /// Calls a function with these arguments of the attribute, and drops the call while its body waits.
 macro_rules! disconnect {
@@ -67,6 +67,9 @@ async fn wait_for(locks: &LockManager, key: &str) -> Duration {
     let waited = guard.waited();
 
     release(guard).await;
+
+    // The manager of the dropped body may still be yielding.
+    sleep(HAND_OFF).await;
     waited
 }
 
@@ -336,4 +339,22 @@ async fn minimum_hold_and_delay_both_apply(store: TestStore) {
     let job = PATIENT.hold_at_least(3 * SECOND).expire(ms(200)).renew(false);
     cut_off(here.run("job", &job, hang)).await;
     assert_within(wait_for(&there, "job").await, ms(2950)..=3 * SECOND + HAND_OFF);
+}
+
+async fn other_process_has_its_turn_after_a_delay(store: TestStore) {
+    let (here, there) = (warm_manager(&store).await, warm_manager(&store).await);
+    let impatient = async {
+        loop {
+            let _ = timeout(ms(10), here.run("job", &PATIENT, hang)).await;
+        }
+    };
+
+    let patient = async {
+        for _ in 0..20 {
+            sleep(ms(230)).await;
+            let waited = wait_for(&there, "job").await;
+            assert!(waited <= SECOND + HAND_OFF, "{waited:?}");
+        }
+    };
+    tokio::select! { biased; () = patient => {}, () = impatient => {} }
 }

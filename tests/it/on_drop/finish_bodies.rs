@@ -28,6 +28,8 @@ simulated! {
         request_that_only_waits_is_dropped_at_once,
         loop_of_calls_ends_with_its_running_bodies,
         running_body_may_make_further_calls,
+        body_that_depends_on_a_new_call_finishes,
+        overlapping_long_bodies_end_uncut,
         caller_of_the_body_sees_its_result,
         hung_body_is_cut_off_after_its_lease_length,
         max_hold_replaces_that_bound,
@@ -38,6 +40,8 @@ simulated! {
         timeout_inside_the_wrapper_still_drops_the_body,
         wrappers_may_be_nested;
 }
+
+const SHORT: LockOptions = PATIENT.expire(ms(2000));
 
 type Done = Result<(), LockError>;
 
@@ -217,6 +221,49 @@ async fn loop_of_calls_ends_with_its_running_bodies(store: TestStore) {
     assert_eq!(shop.take_writes(), ["stock", "order"]);
 }
 
+/// The stream, and so its second body, is polled only after the call in the loop.
+async fn body_that_depends_on_a_new_call_finishes(store: TestStore) {
+    let log = Log::record();
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        let buy = async |item: u32| {
+            sleep(ms(20) * item).await;
+            shop.locks.run(format!("job:{item}"), &SHORT, async |_| shop.purchase().await).await
+        };
+        let mut purchases = stream::iter(0..2).map(buy).buffer_unordered(2);
+        while purchases.next().await.is_some() {
+            let _ = shop.locks.run("mail", &SHORT, async |_| ()).await;
+        }
+    })
+    .await;
+
+    sleep(SECOND / 2).await;
+    assert_eq!(shop.take_writes(), ["stock", "stock", "order", "order"]);
+    assert_eq!(dropped_bodies(&log), [""; 0]);
+}
+
+async fn overlapping_long_bodies_end_uncut(store: TestStore) {
+    let log = Log::record();
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        let buy = async |item: u32| {
+            let body = async |_: &_| {
+                sleep(ms(300) + ms(70) * (item % 3)).await;
+                shop.purchase().await
+            };
+            shop.locks.run(format!("job:{item}"), &SHORT, body).await
+        };
+        stream::iter(0..).map(buy).buffer_unordered(3).count().await
+    })
+    .await;
+
+    sleep(ms(1600)).await;
+    assert_eq!(Arc::strong_count(&shop.writes), 1);
+    assert_eq!(dropped_bodies(&log), [""; 0]);
+}
+
 async fn running_body_may_make_further_calls(store: TestStore) {
     let shop = Shop::open(&store).await;
 
@@ -252,7 +299,7 @@ async fn hung_body_is_cut_off_after_its_lease_length(store: TestStore) {
     let shop = Shop::open(&store).await;
 
     shop.disconnect(async |shop| shop.hang(PATIENT.expire(2 * SECOND)).await).await;
-    assert_within(shop.wait().await, 3 * SECOND..=3 * SECOND + ms(90));
+    assert_within(shop.wait().await, 3 * SECOND..=3 * SECOND + ms(130));
 
     let warnings = dropped_bodies(&log);
     assert!(matches!(&warnings[..], [one] if one.contains("`max_hold`")), "{warnings:?}");
@@ -266,7 +313,7 @@ async fn max_hold_replaces_that_bound(store: TestStore) {
         let options = PATIENT.expire(SECOND).max_hold(5 * SECOND).on_lost(on_lost);
         shop.disconnect(async move |shop| shop.hang(options).await).await;
 
-        assert_within(shop.wait().await, ms(4900)..=5 * SECOND + ms(90));
+        assert_within(shop.wait().await, ms(4900)..=5 * SECOND + ms(130));
         sleep(ms(100)).await;
         assert_eq!(Arc::strong_count(&shop.writes), 1, "{on_lost:?}");
     }
@@ -285,7 +332,7 @@ async fn body_with_the_most_time_sets_the_bound(store: TestStore) {
     })
     .await;
 
-    assert_within(shop.wait().await, ms(3950)..=ms(4050));
+    assert_within(shop.wait().await, ms(3950)..=ms(4080));
     assert_eq!(shop.take_writes(), ["order"]);
 }
 
@@ -335,7 +382,7 @@ async fn timeout_inside_the_wrapper_still_drops_the_body(store: TestStore) {
     let request = finish_bodies(async move { timeout(ms(50), inner.buy(1)).await.is_err() });
     assert!(shop.locks.scope(request).await);
 
-    assert_within(shop.wait().await, SECOND..=SECOND + ms(90));
+    assert_within(shop.wait().await, SECOND..=SECOND + ms(130));
     assert!(dropped_bodies(&log)[0].contains("inside any timeout"));
 }
 

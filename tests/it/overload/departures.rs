@@ -26,6 +26,7 @@ simulated! {
         impatient_client_starves_no_other;
     [memory]:
         four_managers_keep_the_capacity,
+        order_returns_if_all_callers_can_be_served,
         only_a_repeated_and_recent_age_is_passed_over,
         waiter_that_is_passed_over_gets_the_lock_later,
         fair_waiters_keep_their_order;
@@ -123,6 +124,36 @@ async fn mixed_deadlines_keep_the_capacity(store: TestStore) {
     let clients = Clients { deadlines: DEADLINES, ..CLIENTS };
     let served = clients.served(&[warm_manager(&store).await]).await;
     assert!(served >= 0.85, "{served}");
+}
+
+/// In the order of arrival, each worker is served just before its deadline.
+async fn order_returns_if_all_callers_can_be_served(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    for (workers, deadline) in [(4, ms(100)), (45, SECOND)] {
+        let start = Instant::now();
+        let work = async || {
+            let mut last_failure = Duration::ZERO;
+            while start.elapsed() < 60 * SECOND {
+                if !(Clients { options: PATIENT.on_drop(OnDrop::Cancel), ..CLIENTS })
+                    .call(locks.clone(), deadline)
+                    .await
+                {
+                    last_failure = start.elapsed();
+                }
+            }
+            last_failure
+        };
+        let slow = async {
+            sleep(SECOND).await;
+            locks.run("hot", &PATIENT, async |_| sleep(2 * SECOND).await).await
+        };
+
+        let (failures, _) =
+            tokio::join!(futures_util::future::join_all((0..workers).map(|_| work())), slow);
+        let last = failures.into_iter().max().expect("there are workers");
+        assert!((SECOND..30 * SECOND).contains(&last), "{workers} workers: {last:?}");
+    }
 }
 
 async fn key_recovers_from_a_slow_section(store: TestStore) {

@@ -48,8 +48,8 @@ fn stage_and_options_decide_what_becomes_of_the_lock() {
         (dropped, job(300), Keep(at(1090))),
         (dropped, job(100), Delay(at(1090))),
         (Cancelled(at(90)), job(5000), Delay(at(1090))),
-        (Ticket(at(700)), of(Role::Guard), Delay(at(700))),
-        (Ticket(at(700)), job(5000), Delay(at(700))),
+        (Ticket(at(700)), of(Role::Guard), Disposal::Ticket(at(700))),
+        (Ticket(at(700)), job(5000), Disposal::Ticket(at(700))),
     ];
 
     for (stage, settings, expected) in table {

@@ -106,10 +106,24 @@ impl Connection {
     fn command(&mut self, parts: &[&str]) -> io::Result<Result<Reply, String>> {
         self.0.write_all(&Cmd::new().arg(parts).get_packed_command())?;
 
-        Ok(match Parser::new().parse_value(&self.0).map_err(io::Error::other)? {
+        Ok(match Parser::new().parse_value(Uninterrupted(&self.0)).map_err(io::Error::other)? {
             error @ Value::ServerError(_) => Err(Reply::from(error).to_string()),
             value => Ok(value.into()),
         })
+    }
+}
+
+/// A signal, such as that of an ended child, fails a read with a timeout, and the parser does not retry.
+struct Uninterrupted<'a>(&'a TcpStream);
+
+impl io::Read for Uninterrupted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.0.read(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                result => return result,
+            }
+        }
     }
 }
 

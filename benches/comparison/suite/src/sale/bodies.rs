@@ -57,7 +57,7 @@ pub(super) async fn checkout(
         return Ok(has_bought);
     }
 
-    // The sale is one write, so a disconnect or a crash cannot split it.
+    // The sale is one fenced write, so a disconnect or a crash cannot split it.
     let order = doc! { "buyer": buyer, "price": shop.quote(item.stock).await? };
     let sale = doc! { "$inc": { "stock": -1 }, "$push": { "orders": order } };
     Ok(items.update_one(doc! { "_id": id }, sale).await?)

@@ -262,7 +262,12 @@ async fn shutdown_releases_locks_even_if_draining_times_out() {
         service.replica.terminate().expect("it runs");
     });
     assert!(service.replica.wait().await.expect("it ends").success());
-    assert_eq!(locks_in(&redis), [""; 0]);
+
+    // The body was cut off, so the server holds its locks for the lock delay, and no longer.
+    for lock in locks_in(&redis) {
+        let remaining: i64 = redis.cli(&["PTTL", &lock]).parse().expect("a number");
+        assert!(remaining <= 1100 && remaining != -1, "{lock}: {remaining}");
+    }
     discard(&database).await;
 }
 
