@@ -2,7 +2,7 @@
 """Checks the direction of imports.
 
 The check fails on an import cycle between sibling modules, on an import from a higher layer of the
-runtime, and if protocol/ uses I/O, a clock or a mutex.
+runtime, if protocol/ uses I/O, a clock or a mutex, and if the lock's core uses the single flights.
 
 An import counts as a dependency between the two sibling modules at which the paths of the importer
 and the target diverge. A child may use its parent's items, since that is how an `impl` is split
@@ -43,6 +43,16 @@ LAYERS = [
 ]
 DEPTHS: dict[Module, int] = {(name,): depth for depth, layer in enumerate(LAYERS) for name in layer}
 IMPURE = re.compile(r"\btokio\b|\bredis::|\bMutex\b|Instant::now|\.elapsed\(")
+# Single flight is a client of the lock. The manager only owns the table of flights, and the stores keep the values.
+FLIGHTS = re.compile(r"\bflights\b|\bvalues::|\bbackend\.values\b")
+KNOW_FLIGHTS: list[Module] = [
+    ("single_flight",),
+    ("engine", "flights"),
+    ("engine", "manager_core"),
+    ("api", "manager"),
+    ("store",),
+    ("redis",),
+]
 
 
 def sources(crate: str) -> Iterator[tuple[Module, str]]:
@@ -95,12 +105,19 @@ def layer_problems(modules: set[Module], imports: dict[Module, set[Module]]) -> 
                 yield f"{module[0]} imports {target[0]}, which is in a higher layer: move the shared item down"
 
 
+def uses_flights(module: Module, code: str) -> bool:
+    is_allowed = any(module[: len(allowed)] == allowed for allowed in KNOW_FLIGHTS)
+    return not is_allowed and bool(FLIGHTS.search(re.sub(r'"[^"]*"|mod flights;', "", code)))
+
+
 def problems(crate: str) -> Iterator[str]:
     modules = dict(sources(crate))
     imports: dict[Module, set[Module]] = defaultdict(set)
     for module, code in modules.items():
         if module[:1] == ("protocol",) and (found := IMPURE.search(code)):
             yield f"{crate}: {'::'.join(module)} uses `{found.group()}`"
+        if crate == "cache-lock-runtime" and uses_flights(module, code):
+            yield f"{'::'.join(module)} uses the single flights: keep their state in engine/flights"
         for path in paths(code):
             target = resolve(module, path)
             depth = next((n for n, pair in enumerate(zip(module, target), 1) if pair[0] != pair[1]), 0)

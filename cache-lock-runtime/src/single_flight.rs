@@ -7,7 +7,7 @@
 //! | what the caller finds | round trips to the server |
 //! |---|---|
 //! | a computation or a kept value in its own process | 0 |
-//! | a recorded value | 1, shared by all concurrent callers in the process |
+//! | a recorded value | 1, shared by the callers in the process that began before it |
 //! | a stale recorded value that another caller is refreshing | 1, and 1 more from another process |
 //! | no value, without `record` | 2: acquire, release |
 //! | no value, with `record` | 5: read, acquire, read again, write, release |
@@ -78,9 +78,9 @@ impl LockManager {
     /// the value may not reflect that write. Call [`invalidate`](Self::invalidate) after the write to
     /// prevent that.
     ///
-    /// A caller that finds the value in its process sends no command. Reading a recorded value
-    /// takes one round trip, for all concurrent callers in the
-    /// process. The [module documentation](crate::single_flight) lists the round trips.
+    /// A caller that finds the value in its process sends no command, and concurrent callers share
+    /// the read of a recorded value. The [module documentation](crate::single_flight) lists the round
+    /// trips.
     ///
     /// Within a process, values of different types under one key are kept apart. In the store they
     /// collide, so use each key for one type, and change [`version`](SingleFlight::version) when
@@ -94,6 +94,7 @@ impl LockManager {
     /// - [`LockError::Contended`] if other callers were computing until the timeout.
     /// - [`LockError::Nested`] inside a body or computation that this call would wait for.
     /// - [`LockError::UnreadableValue`] if the recorded value has another type.
+    /// - [`LockError::UnrecordableValue`] if an earlier call could not record its value.
     /// - [`LockError::Lost`] if the lock is lost during the computation (except with
     ///   [`OnLost::Finish`](crate::OnLost::Finish)).
     ///
@@ -103,9 +104,9 @@ impl LockManager {
     /// The call waits for that no longer than `timeout`, and not at all if the server is full or
     /// overloaded. A [`repeatable`](SingleFlight::repeatable) flight computes instead of failing.
     ///
-    /// A value that cannot be recorded is still returned, and a warning is logged. A value that
-    /// does not survive a JSON round trip, such as NaN or `Some(None)`, is kept in its process for
-    /// `ttl`.
+    /// A value cannot be recorded if it exceeds [`max_size`](SingleFlight::max_size), or if JSON would
+    /// change it, as it would NaN or `Some(None)`. It is still returned to the callers that are
+    /// waiting in its process, and a warning names the cause.
     ///
     /// # Cancel safety
     /// Cancelling drops the computation and then releases the lock in the background. The next
@@ -204,19 +205,19 @@ where
     manager.start().map_err(|error| LockError::backend(&id.key, Duration::ZERO, error))?;
 
     let deadline = started + settings.timeout;
+    let number = manager.flights.begin_call();
     let call = FlightCall { manager, id: &id, options, plan, started, deadline, settings };
 
     loop {
-        if call.is_refused() {
+        if call.is_refused() && !call.may_compute_alone() {
             return Err(LockError::ShutDown.into());
         }
 
-        let caller = manager.flights.join(id.clone());
+        let caller = manager.flights.join(&id, number);
         let leader = match call.as_waiter(pin!(call.turn(&caller))).await {
             Position::Lead(leader) => leader,
-            Position::Published(outcome) => match call.accept(&outcome) {
+            Position::Published(outcome) => match call.accept(outcome) {
                 Some(outcome) => return outcome,
-                // Another caller's error, which this caller does not share.
                 None => continue,
             },
             Position::ShutDown => return Err(LockError::ShutDown.into()),

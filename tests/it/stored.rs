@@ -6,6 +6,8 @@
 
 #[cfg(feature = "serde")]
 mod fleet_groups;
+#[cfg(feature = "serde")]
+mod flight_marks;
 mod labels;
 mod locks;
 mod namespaces;

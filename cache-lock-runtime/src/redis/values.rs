@@ -6,7 +6,8 @@
 //!
 //! Lua costs the server several times as much as a command. So a value that probably fits its limit
 //! is read with `GETRANGE`, and a lone read of one that is probably large with `GET`. The script reads
-//! the others, since it also reports the size of a larger value.
+//! the others, since it also reports the size of a larger value. Under the lock it reads all values,
+//! since a proxy may send a plain read to a replica.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
@@ -24,7 +25,7 @@ use super::{
 use crate::{
     store::{
         Pushes, Response, Store as _,
-        values::{StoredValue, ValueName, Values, Wanted},
+        values::{Read, StoredValue, ValueName, Values, Written},
     },
     types::{
         error::{BackendError, BackendErrorKind},
@@ -34,15 +35,15 @@ use crate::{
     util::clock::Instant,
 };
 
-/// The limit of a read while few are running, or while nothing is known of its prefix. With more,
-/// fewer reads are in flight. With less, more values need a second request.
+/// The lowest limit of a read while few are running. With more, fewer reads are in flight. With less,
+/// more values need a second request.
 const USUAL_LIMIT: usize = 16 * 1024;
 /// The limit of further reads, if the recent values were small.
-const LOWEST_LIMIT: usize = 1024;
+const LOWEST_LIMIT: usize = 256;
 /// With a higher limit, the small values of a prefix would leave room for too few reads.
 const HIGHEST_LIMIT: usize = 64 * 1024;
 /// This many reads with the usual limit take a quarter of the link's bytes.
-const FEW_READS: usize = 16;
+const FEW_READS: usize = 4;
 
 /// A plain `GET` counts as this many bytes until its reply, even if its caller has gone. So at most
 /// two values of any size are ahead of a renewal, and other reads still have room beside one.
@@ -62,7 +63,7 @@ pub(super) struct Reads {
 }
 
 /// Counts as one of the running reads.
-struct Read<'a> {
+struct RunningRead<'a> {
     reads: &'a Reads,
     others: usize,
     size: &'a AtomicUsize,
@@ -76,24 +77,30 @@ enum Method {
 }
 
 impl Reads {
-    fn begin(&self, prefix: &str) -> Read<'_> {
+    fn begin(&self, prefix: &str) -> RunningRead<'_> {
         let size = &self.sizes[slot_of(prefix) % self.sizes.len()];
-        Read { reads: self, others: self.running.fetch_add(1, Relaxed), size }
+        RunningRead { reads: self, others: self.running.fetch_add(1, Relaxed), size }
     }
 }
 
-impl Read<'_> {
-    fn method(&self) -> Method {
+impl RunningRead<'_> {
+    fn method(&self, read: Read<'_>) -> Method {
         let size = self.size.load(Relaxed);
         let lowest = if self.others < FEW_READS { USUAL_LIMIT } else { LOWEST_LIMIT };
-        let limit = (2 * size).clamp(lowest, HIGHEST_LIMIT);
+        let limit = (size + size / 4).clamp(lowest, HIGHEST_LIMIT);
 
-        if self.others == 0 && size > USUAL_LIMIT / 2 {
+        let lacks_range = self.reads.lacks_range.load(Relaxed);
+        let is_large = size > if lacks_range { USUAL_LIMIT / 2 } else { HIGHEST_LIMIT };
+
+        if matches!(read, Read::Locked(_)) {
+            // Such a read rarely finds a value.
+            Method::Script(lowest)
+        } else if self.others == 0 && is_large {
             Method::Get
         } else if size == 0 || size > HIGHEST_LIMIT {
             // A larger value takes a second request, so the first need not make room for it.
-            Method::Script(USUAL_LIMIT)
-        } else if self.reads.lacks_range.load(Relaxed) {
+            Method::Script(lowest)
+        } else if lacks_range {
             Method::Script(limit)
         } else {
             Method::Range(limit)
@@ -107,7 +114,7 @@ impl Read<'_> {
     }
 }
 
-impl Drop for Read<'_> {
+impl Drop for RunningRead<'_> {
     fn drop(&mut self) {
         self.reads.running.fetch_sub(1, Relaxed);
     }
@@ -128,20 +135,20 @@ impl RedisStore {
         &self,
         name: &ValueName,
         method: Method,
-        wanted: Wanted,
+        read: Read<'_>,
         give_up: Instant,
     ) -> Result<(Value, Value), BackendError> {
         let send = |call| self.call(&name.key, call, give_up);
-        let with_time = async |call| match wanted {
-            Wanted::Text => Ok((send(call).await?, NO_EXPIRY)),
+        let with_time = async |call| match read {
+            Read::Unlocked { wants_time: false } => Ok((send(call).await?, NO_EXPIRY)),
             // The short call goes first, so that a second large value cannot hold it back.
-            Wanted::TextAndTime => {
+            _ => {
                 let remaining = send(Call::remaining_of_value(name));
                 try_join(remaining, send(call)).await.map(|(remaining, text)| (text, remaining))
             }
         };
 
-        let limit = match method {
+        let mut limit = match method {
             Method::Get => return with_time(Call::get_value(name, UNKNOWN_SIZE)).await,
             Method::Script(limit) => limit,
             Method::Range(limit) => match with_time(Call::start_of_value(name, limit)).await {
@@ -159,18 +166,26 @@ impl RedisStore {
             },
         };
 
-        let pair = match send(Call::recorded(name, limit)).await? {
-            Value::Nil => return Ok((Value::Nil, Value::Nil)),
-            Value::Array(pair) => pair,
-            other => return Err(unexpected(&other)),
-        };
+        // The value may grow between two requests.
+        loop {
+            let pair = match send(Call::recorded(name, limit, read)).await? {
+                Value::Nil => return Ok((Value::Nil, Value::Nil)),
+                Value::Array(pair) => pair,
+                other => return Err(unexpected(&other)),
+            };
 
-        match <[Value; 2]>::try_from(pair).map_err(|other| unexpected(&Value::Array(other)))? {
-            [Value::Int(size), remaining] => {
-                let call = Call::get_value(name, size.try_into().unwrap_or(UNKNOWN_SIZE));
-                Ok((send(call).await?, remaining))
+            let [found, remaining] =
+                <[Value; 2]>::try_from(pair).map_err(|other| unexpected(&Value::Array(other)))?;
+            let Value::Int(size) = found else { return Ok((found, remaining)) };
+
+            limit = size
+                .try_into()
+                .ok()
+                .filter(|size| *size > limit)
+                .ok_or_else(|| unexpected(&found))?;
+            if let Read::Unlocked { .. } = read {
+                return Ok((send(Call::get_value(name, limit)).await?, remaining));
             }
-            [text, remaining] => Ok((text, remaining)),
         }
     }
 }
@@ -186,18 +201,19 @@ impl Values for RedisStore {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
-        wanted: Wanted,
+        read: Read<'a>,
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>> {
         Box::pin(async move {
-            let read = self.reads.begin(self.prefix_of(&name.key));
-            let (text, remaining) = self.read_value(name, read.method(), wanted, give_up).await?;
+            let running = self.reads.begin(self.prefix_of(&name.key));
+            let (text, remaining) =
+                self.read_value(name, running.method(read), read, give_up).await?;
             if text == Value::Nil {
                 return Ok(None);
             }
 
             let value = reply::read_value(text, &remaining).map_err(|value| unexpected(&value))?;
-            read.found(value.text.len());
+            running.found(value.text.len());
             Ok(Some(value))
         })
     }
@@ -209,7 +225,7 @@ impl Values for RedisStore {
         text: &'a str,
         lifetime: Duration,
         give_up: Instant,
-    ) -> Response<'a, bool> {
+    ) -> Response<'a, Written> {
         Box::pin(async move {
             let call = Call::record(name, token, text, lifetime);
             // The value may queue behind others. Its lock is held meanwhile, so no other process
@@ -217,15 +233,17 @@ impl Values for RedisStore {
             let queued = self.nodes.first.server.settings.longest_flight();
 
             match self.call(&name.key, call, give_up + queued).await? {
-                Value::Int(recorded) => Ok(recorded == 1),
+                Value::Int(0) => Ok(Written::LockLost),
+                Value::Int(1) => Ok(Written::Stored),
+                Value::Int(2) => Ok(Written::Invalidated),
                 other => Err(unexpected(&other)),
             }
         })
     }
 
-    fn delete<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()> {
+    fn invalidate<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()> {
         Box::pin(
-            async move { self.call(&name.key, Call::delete_value(name), give_up).await.map(drop) },
+            async move { self.call(&name.key, Call::invalidate(name), give_up).await.map(drop) },
         )
     }
 

@@ -1,27 +1,26 @@
 //! Discards the value of a single flight.
 //!
-//! A value is recorded only under its lock's owner token. So once this call has had the lock, each
-//! computation that began earlier has recorded its value, or can no longer do so.
+//! It takes no lock. If the lock is held, the store keeps a note, and the holder's write then stores
+//! nothing. The next read under the lock deletes that note.
 
 #[cfg(feature = "serde")]
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use super::options::{AnyKind, SingleFlight};
-#[cfg(feature = "serde")]
-use crate::{
-    api::body::release,
-    engine::{manager_core::Core, scope},
-    store::values::ValueName,
-    types::{
-        error::BackendErrorKind,
-        options::{LockOptions, Role},
-    },
-    util::clock::Instant,
-};
 use crate::{
     api::{acquire, manager::LockManager},
     types::{error::LockError, key::LockKey},
 };
+#[cfg(feature = "serde")]
+use crate::{
+    engine::manager_core::Core, store::values::ValueName, types::options::LockOptions,
+    util::clock::Instant,
+};
+
+/// The pause after a failed request. A longer one delays the caller after a failover, and a shorter
+/// one sends more requests to a server that refuses them.
+#[cfg(feature = "serde")]
+const PAUSE: Duration = Duration::from_millis(100);
 
 impl LockManager {
     /// Discards the value of a [single flight](Self::single_flight), so that the next caller
@@ -42,22 +41,25 @@ impl LockManager {
     /// # Ok::<(), cache_lock::SingleFlightError<Infallible>>(()) }).unwrap();
     /// ```
     ///
-    /// For a recorded value, the call waits for a running computation, up to the `timeout` of
-    /// `options`, and then deletes the record of that [`version`](SingleFlight::version). Once it
-    /// has returned `Ok`, no process reads the old record, and no computation that began before the
-    /// call records its value. A body that holds the lock of `key` may call it too.
+    /// For a recorded value, it sends one request, which deletes the record of that
+    /// [`version`](SingleFlight::version) and keeps a running computation from recording its value.
+    /// It waits for no lock, and also works during a drain. Once it has returned `Ok`, a new call in
+    /// any process gets neither the old record nor the value of that computation.
     ///
     /// This process also drops the value that it keeps, and its later callers join no earlier
-    /// computation. Other processes still have the values that they [`keep`](SingleFlight::keep), or
-    /// that they could not record, and a caller there may join a read that is already under way.
+    /// computation. It cannot reach what another process [keeps](SingleFlight::keep), computes for a
+    /// flight without `record`, or computes without the lock. Nor can it reach a process that fails to
+    /// write its value, unless the flight is [`repeatable`](SingleFlight::repeatable).
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire), and [`LockError::Nested`] inside the flight's own
-    /// computation. After any error the old value may still be recorded, so repeat the call. This
+    /// [`LockError::Backend`] if the request fails. After a transient failure, it is first retried for
+    /// the `timeout` of `options`. The old value may then still be recorded, so repeat the call. This
     /// process has dropped its own value all the same.
     ///
+    /// [`LockError::InvalidKey`] and [`LockError::InvalidOption`] as for the flight.
+    ///
     /// # Cancel safety
-    /// A cancelled call may or may not have discarded the value. It leaves no lock behind.
+    /// A cancelled call may or may not have discarded the value.
     pub async fn invalidate<K: AnyKind, P>(
         &self,
         key: impl Into<LockKey>,
@@ -73,7 +75,7 @@ impl LockManager {
             #[cfg(feature = "serde")]
             Some(version) => {
                 let name = ValueName { key: key.clone(), version };
-                delete_record(self.core(), &name, &options.lock_options()).await
+                invalidate_record(self.core(), &name, &options.lock_options()).await
             }
             _ => Ok(()),
         };
@@ -85,56 +87,28 @@ impl LockManager {
 }
 
 #[cfg(feature = "serde")]
-async fn delete_record(
-    manager: &Arc<Core>,
+async fn invalidate_record(
+    manager: &Core,
     name: &ValueName,
     options: &LockOptions,
 ) -> Result<(), LockError> {
     let key = &name.key;
-    let values = manager.backend.values.clone();
-    let values = values.map_err(|error| LockError::backend(key, Duration::ZERO, error))?;
+    let started = Instant::now();
+    let failed = |error| LockError::backend(key, started.elapsed(), error);
 
-    let delete = async || {
-        let started = Instant::now();
-        let deleted = values.delete(name, started + manager.attempt_timeout).await;
+    let settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, false)?;
+    let values = manager.backend.values.clone().map_err(failed)?;
+    manager.start().map_err(failed)?;
 
-        deleted.map_err(|error| {
-            manager.counts.failed_request(key);
-            LockError::backend(key, started.elapsed(), error)
-        })
-    };
+    loop {
+        let give_up = Instant::now() + manager.attempt_timeout;
+        let Err(error) = values.invalidate(name, give_up).await else { return Ok(()) };
+        manager.counts.failed_request(key);
 
-    let acquired = match scope::enclosing_on(manager.id, key) {
-        // That computation would record its value afterwards.
-        Some(body) if matches!(body.lease.settings.role, Role::Flight { .. }) => {
-            return Err(LockError::cycle(key.clone(), scope::keys_from(manager.id, key)));
+        let retry_at = Instant::now() + PAUSE;
+        if !error.is_transient() || retry_at >= started + settings.timeout {
+            return Err(failed(error));
         }
-        Some(body) => {
-            body.lease.check(Instant::now())?;
-            return delete().await;
-        }
-        None => {
-            acquire::acquire(manager, key.clone(), options, acquire::Access::exclusive(false)).await
-        }
-    };
-
-    match acquired {
-        Ok(guard) => {
-            delete().await?;
-            release(guard).await;
-            Ok(())
-        }
-        // A crashed holder or a full server would otherwise leave the old value to all readers.
-        Err(error) if still_deletes(&error) => delete().await.and(Err(error)),
-        Err(error) => Err(error),
-    }
-}
-
-/// Whether the server is likely to execute a deletion after this failure of an acquisition.
-#[cfg(feature = "serde")]
-fn still_deletes(error: &LockError) -> bool {
-    match error {
-        LockError::Backend { source, .. } => source.kind() == BackendErrorKind::OutOfMemory,
-        other => other.is_contended(),
+        manager.driver.sleep_until(retry_at).await;
     }
 }

@@ -19,13 +19,13 @@ use crate::{
     api::{acquire, body::release, guard::UnfencedGuard, hold::hold},
     driver::race,
     engine::{
-        flights::{Caller, FlightId, FlightOutcome, Leader, Position},
+        flights::{Audience, Caller, FlightId, FlightOutcome, Leader, Position},
         manager_core::Core,
         protection::{self, Protected},
         scope,
     },
     types::{
-        error::{LockError, LostReason},
+        error::{BackendError, LockError, LostReason},
         fence::FencingToken,
         kind::Contention,
         options::{OnLost, Role, Settings},
@@ -37,6 +37,8 @@ use crate::{
 mod alone;
 #[cfg(feature = "serde")]
 mod recorded;
+#[cfg(feature = "serde")]
+mod recording;
 #[cfg(feature = "serde")]
 mod waiting;
 
@@ -62,19 +64,15 @@ where
         manager.is_closed() || (manager.queues.is_draining() && !scope::is_enclosed(manager.id))
     }
 
-    /// Waits for the outcome, or for the lead. If a leader has given up on the server, the timeout
-    /// starts again, since finding the outage has used up a part of it.
-    pub(super) async fn turn<'c>(&'c self, caller: &'c Caller) -> Position<'c> {
-        let mut deadline = self.deadline;
+    /// Waits for the outcome, or for the lead. A repeatable leader may wait for all of `timeout` before
+    /// it computes, so its waiters get as long again.
+    pub(super) async fn turn<'c>(&'c self, caller: &'c Caller<'c>) -> Position<'c> {
+        let driver = &self.manager.driver;
 
-        loop {
-            let position = caller.turn(&self.manager.driver, deadline).await;
-            match caller.alone_since().map(|since| since + self.settings.timeout) {
-                Some(later) if later > deadline && matches!(position, Position::Late(_)) => {
-                    deadline = later;
-                }
-                _ => return position,
-            }
+        if self.may_compute_alone() {
+            caller.turn(driver, self.deadline + self.settings.timeout, false).await
+        } else {
+            caller.turn(driver, self.deadline, true).await
         }
     }
 
@@ -92,16 +90,16 @@ where
         .await
     }
 
-    /// Converts the leader's outcome into this caller's result. Returns `None` for an error that is
-    /// not shared.
+    /// Converts the leader's outcome into this caller's result. Returns `None` if there is none for
+    /// this caller, or only an error that it does not share.
     pub(super) fn accept<E>(
         &self,
-        outcome: &FlightOutcome,
+        outcome: Option<FlightOutcome>,
     ) -> Option<Result<T, SingleFlightError<E>>>
     where
         P: Failures<E>,
     {
-        match outcome {
+        match &outcome? {
             Ok(value) => value.downcast_ref::<T>().cloned().map(Ok),
             Err(error) => P::shared(error).map(|error| Err(SingleFlightError::Compute(error))),
         }
@@ -112,12 +110,10 @@ where
     pub(super) fn timed_out(&self, trouble: Option<LockError>) -> LockError {
         let key = &self.id.key;
         let waited = self.started.elapsed();
-        let reason = if self.plan.local { None } else { self.manager.queues.reason_to_wait(key) };
+        let reason = if self.plan.local { None } else { self.reason_to_wait() };
 
         match (reason, trouble) {
-            (Some(Refusal::Backend(error)), _) => {
-                LockError::backend(key, waited, self.manager.backend.store.locate(key, error))
-            }
+            (Some(Refusal::Backend(error)), _) => self.backend_error(error),
             (None, Some(error)) => self.since_the_start(error.for_this_task()),
             _ => {
                 log::debug!(%key, ?waited, "single flight contended");
@@ -126,6 +122,17 @@ where
                 LockError::contended_by(cause, is_here, key.clone(), waited)
             }
         }
+    }
+
+    fn reason_to_wait(&self) -> Option<Refusal> {
+        let Core { backend, queues, .. } = &**self.manager;
+        let outage = backend.store.why_paused().or_else(|| self.failed_write());
+        outage.map(Refusal::Backend).or_else(|| queues.reason_to_wait(&self.id.key))
+    }
+
+    /// The error of an earlier call in this process that keeps the lock to retry its write.
+    fn failed_write(&self) -> Option<BackendError> {
+        self.manager.flights.outages.failed_writes.lock().get(&self.id.key).cloned()
     }
 
     /// Computes, unless the value is recorded.
@@ -158,19 +165,14 @@ where
         outcome
     }
 
-    /// Polls a computation that has no lease. A shutdown cancels it at once, like a body under a
-    /// lease, unless `on_lost` lets it finish.
+    /// Polls a computation that has no lease. A shutdown cancels a local one at once, like a body
+    /// under a lease, unless `on_lost` lets it finish.
     async fn compute_locally<F: Future>(
         &self,
         mut computing: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
-        // A drain may have begun while this caller waited for the lead.
-        if self.is_refused() {
-            return Err(LockError::ShutDown);
-        }
-
         let flights = &self.manager.flights;
-        let cancel = self.settings.on_lost == OnLost::Cancel;
+        let cancel = self.plan.local && self.settings.on_lost == OnLost::Cancel;
         let mut closing = pin!(flights.closing());
         let protected =
             Protected::begin(&self.manager.driver, &self.id.key, &self.settings, Instant::now());
@@ -202,7 +204,7 @@ where
     {
         let acquiring = race(self.wait_for_lock(leader), leader.value_of_another());
         let acquired = leader.watched(acquiring).await;
-        if let Some(outcome) = leader.outcome().and_then(|outcome| self.accept(outcome)) {
+        if let Some(outcome) = self.accept(leader.outcome()) {
             return ControlFlow::Break(outcome);
         }
 
@@ -222,7 +224,8 @@ where
         let key = self.id.key.clone();
 
         let acquiring = pin!(acquire::acquire(self.manager, key, &options, self.access()));
-        let failing = pin!(async { Err(self.failed_request().await) });
+        // It is polled second, since it observes the queue that the acquisition has joined.
+        let failing = pin!(async { Err(self.refused_request().await) });
 
         let (Either::Left((acquired, _)) | Either::Right((acquired, _))) =
             select(acquiring, failing).await;
@@ -233,6 +236,10 @@ where
                 Ok(guard)
             }
             Err(error) => {
+                let error = match self.failed_write() {
+                    Some(outage) if error.is_contended() => self.backend_error(outage),
+                    _ => error,
+                };
                 leader.trouble(&error);
                 Err(self.since_the_start(error))
             }
@@ -261,8 +268,10 @@ where
     where
         P: Failures<E>,
     {
+        let audience = self.plan.keep.map_or(Audience::Joined, Audience::KeptFor);
+
         match computed {
-            Ok(value) => Ok(leader.publish_value(value, self.plan.keep)),
+            Ok(value) => Ok(leader.publish_value(value, audience)),
             Err(error) => {
                 if let Some(shared) = P::share(&error) {
                     leader.publish_error(shared);
@@ -270,6 +279,15 @@ where
                 Err(SingleFlightError::Compute(error))
             }
         }
+    }
+
+    fn backend_error(&self, error: BackendError) -> LockError {
+        let key = &self.id.key;
+        LockError::backend(
+            key,
+            self.started.elapsed(),
+            self.manager.backend.store.locate(key, error),
+        )
     }
 
     /// Sets the error's `waited` to the duration of the whole call.

@@ -12,7 +12,7 @@ use super::{
 #[cfg(feature = "serde")]
 use super::{
     groups::{ByParcel, Fleet, GroupState, Groups, Joined, Parcel},
-    values::{StoredValue, ValueName, Values, Wanted},
+    values::{Read, StoredValue, ValueName, Values, Written},
 };
 #[cfg(feature = "serde")]
 use crate::types::owner::OwnerToken;
@@ -196,10 +196,10 @@ impl Values for Namespaced<dyn Values> {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
-        wanted: Wanted,
+        read: Read<'a>,
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>> {
-        Box::pin(async move { self.inner.recorded(&self.value_name(name), wanted, give_up).await })
+        Box::pin(async move { self.inner.recorded(&self.value_name(name), read, give_up).await })
     }
 
     fn record<'a>(
@@ -209,13 +209,13 @@ impl Values for Namespaced<dyn Values> {
         text: &'a str,
         lifetime: std::time::Duration,
         give_up: Instant,
-    ) -> Response<'a, bool> {
+    ) -> Response<'a, Written> {
         let name = self.value_name(name);
         Box::pin(async move { self.inner.record(&name, token, text, lifetime, give_up).await })
     }
 
-    fn delete<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()> {
-        Box::pin(async move { self.inner.delete(&self.value_name(name), give_up).await })
+    fn invalidate<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()> {
+        Box::pin(async move { self.inner.invalidate(&self.value_name(name), give_up).await })
     }
 
     fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {

@@ -13,11 +13,11 @@ pub(crate) trait Values: Send + Sync {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
-        wanted: Wanted,
+        read: Read<'a>,
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>>;
 
-    /// Records the value of a single flight. Returns false if the lock is not held under the token.
+    /// Records the value of a single flight, if the token holds its lock.
     fn record<'a>(
         &'a self,
         name: &'a ValueName,
@@ -25,20 +25,32 @@ pub(crate) trait Values: Send + Sync {
         text: &'a str,
         lifetime: Duration,
         give_up: Instant,
-    ) -> Response<'a, bool>;
+    ) -> Response<'a, Written>;
 
-    /// Deletes a recorded value, if there is one.
-    fn delete<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()>;
+    /// Deletes a recorded value. If its lock is held, it also leaves a note, which keeps the holder
+    /// from recording its own.
+    fn invalidate<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()>;
 
     /// Notifies the other managers that wait for a lock that its value is recorded.
     fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()>;
 }
 
-/// What a read must return. The time may cost another command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Read<'a> {
+    /// A proxy may send it to a replica, so it may miss a value that exists. The remaining time may
+    /// cost another command.
+    Unlocked { wants_time: bool },
+    /// It misses no value. If the token holds the lock, it also deletes the note of an invalidation,
+    /// which has preceded the holder's computation.
+    Locked(&'a OwnerToken),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    Text,
-    TextAndTime,
+pub(crate) enum Written {
+    Stored,
+    /// The value was invalidated since the holder's read, so nothing was stored.
+    Invalidated,
+    LockLost,
 }
 
 /// Names the record of a single flight's value. Each version of a key's value has its own record.

@@ -157,18 +157,22 @@ impl LockKey {
         RecordName { lock: self.as_str(), suffix: RESULT_SUFFIX }
     }
 
-    /// Returns `room:{room}:result` for version 0, and `room:{room}:v2:result` for version 2. Both
-    /// end in `result`, so no lock can have this name. The digit before that part distinguishes it
-    /// from all unversioned records.
+    /// Returns `room:{room}:PART:result`. No lock can have a name that ends in `result`.
+    #[cfg(feature = "redis")]
+    pub(crate) fn result_key_with(&self, part: fmt::Arguments<'_>) -> String {
+        let result = self.result_key().to_string();
+        let start = result.strip_suffix(RESULT_SUFFIX).unwrap_or(&result);
+        format!("{start}:{part}{RESULT_SUFFIX}")
+    }
+
+    /// Returns `room:{room}:result` for version 0, and `room:{room}:v2:result` for version 2. The
+    /// digit before `result` distinguishes it from all unversioned records.
     #[cfg(feature = "redis")]
     pub(crate) fn value_key(&self, version: u32) -> String {
-        let mut name = self.result_key().to_string();
-        if version != 0
-            && let Some(end) = name.rfind(':')
-        {
-            name.insert_str(end, &format!(":v{version}"));
+        match version {
+            0 => self.result_key().to_string(),
+            _ => self.result_key_with(format_args!("v{version}")),
         }
-        name
     }
 }
 

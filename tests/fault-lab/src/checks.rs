@@ -5,6 +5,7 @@ mod coverage;
 mod delay;
 mod fleet;
 mod hand_offs;
+mod invalidation;
 mod liveness;
 mod rule;
 mod safety;
@@ -15,6 +16,7 @@ use self::{
     delay::{check_delays, check_wrapped_bodies},
     fleet::check_fleet_items,
     hand_offs::check_hand_offs,
+    invalidation::check_invalidations,
     liveness::{check_callers, check_slow_runtimes, check_waits},
     safety::{check_combined_calls, check_escapes, check_flights, check_sections, check_updates},
     topology::{check_first_tries, check_strangers},
@@ -50,6 +52,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_slow_runtimes(history, &mut found);
 
     check_flights(history, &mut found);
+    check_invalidations(history, &mut found);
     check_combined_calls(history, &mut found);
     check_fleet_items(history, &mut found);
 

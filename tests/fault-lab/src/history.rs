@@ -34,6 +34,10 @@ pub(crate) struct History {
     pub(crate) landed: Vec<Landed>,
     #[serde(skip)]
     pub(crate) computed: HashSet<Value>,
+    #[serde(skip)]
+    pub(crate) invalidations: Vec<crate::wire::Invalidation>,
+    /// Workers of another commit take part, which may ignore an invalidation.
+    pub(crate) is_mixed: bool,
     pub(crate) escapes: Vec<Escape>,
     pub(crate) abandoned: Vec<Abandoned>,
     #[serde(skip)]

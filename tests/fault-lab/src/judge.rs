@@ -303,6 +303,10 @@ impl Reader {
                 history.landed.push(Landed { process: self.process, key, called, value });
                 None
             }
+            Report::Invalidated(invalidation) => {
+                history.invalidations.push(invalidation);
+                None
+            }
             Report::Escaped(escape) => {
                 history.escapes.push(escape);
                 None

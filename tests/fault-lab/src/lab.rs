@@ -76,7 +76,11 @@ pub(crate) fn run(
     let dir = TempDir::new("fault-lab");
     let mut lab = Lab::start(schedule, store, other, &dir.join("judge"));
     let early = lab.execute();
-    let history = History { is_quorum: store.is_quorum(), ..lab.end(early) };
+    let history = History {
+        is_quorum: store.is_quorum(),
+        is_mixed: schedule.beside.is_some(),
+        ..lab.end(early)
+    };
 
     let mut violations = checks::check(&history);
     if !early {

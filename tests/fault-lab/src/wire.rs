@@ -152,6 +152,7 @@ pub(crate) enum Report {
         called: u64,
         value: Value,
     },
+    Invalidated(Invalidation),
     Escaped(Escape),
     Abandoned(Abandoned),
     Combined(CombinedCall),
@@ -363,6 +364,14 @@ pub(crate) struct Tags {
     pub(crate) moving: String,
     /// A tag whose slot stays on another shard.
     pub(crate) staying: String,
+}
+
+/// A call of `invalidate` that has returned `Ok`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Invalidation {
+    pub(crate) key: Key,
+    pub(crate) called: u64,
+    pub(crate) returned: u64,
 }
 
 /// The value of a single flight, which identifies its computation.

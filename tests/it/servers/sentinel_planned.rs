@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use cache_lock::LockManager;
-use test_support::{ReplicatedRedis, eventually, wait_until};
-use tokio::time::sleep;
+use cache_lock::{LockError, LockManager, SingleFlight};
+use futures_util::future::join_all;
+use test_support::{RedisServer, ReplicatedRedis, eventually, wait_until};
+use tokio::{sync::watch, time::sleep};
 
 use super::sentinel_pause::assert_paused;
 use crate::common::{
@@ -28,6 +29,22 @@ fn begin_stuck_failover(redis: &ReplicatedRedis, service: &str) {
     let leader = &redis.sentinels()[0];
     leader.cli(&["SENTINEL", "SET", service, "failover-timeout", "600000"]);
     wait_until("a failover begins", || leader.command(&["SENTINEL", "FAILOVER", service]).is_ok());
+}
+
+/// Lets a stuck failover go on. The sentinel sends its command only once, so the test repeats it.
+async fn promote_chosen_replica(redis: &ReplicatedRedis) -> &RedisServer {
+    let leader = &redis.sentinels()[0];
+    let chosen = || {
+        let replicas = leader.cli(&["SENTINEL", "REPLICAS", "main"]);
+        let (before, _) = replicas.split_once("promoted")?;
+        before.rsplit_once("\nport\n")?.1.lines().next()?.parse::<u16>().ok()
+    };
+    eventually("a replica is chosen", || chosen().is_some()).await;
+    let new = redis.servers().iter().find(|server| Some(server.port()) == chosen());
+    let new = new.expect("it is one of ours");
+    new.cli(&["ACL", "SETUSER", "default", "+replicaof"]);
+    new.cli(&["REPLICAOF", "NO", "ONE"]);
+    new
 }
 
 /// Connects as a user of the sentinels who may subscribe to these channels.
@@ -85,6 +102,61 @@ async fn no_held_lock_is_granted_again() {
     }
     assert_eq!(granted_again, 0);
     assert_not_paused(&rival).await;
+}
+
+/// They end when the old primary no longer replicates, and before the sentinels name the new one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_kept_locks_and_invalidations_survive() {
+    let log = Log::record();
+    let redis = ReplicatedRedis::start();
+    let locks = connect(&redis.url()).await;
+    wait_until_subscribed(&redis).await;
+
+    let job = LONG.hold_at_least(Duration::from_secs(3600));
+    let payment = SingleFlight::new().lock(LONG).record(Duration::from_secs(3600));
+    let paid = async |locks: &LockManager, key: &str, amount: u32| {
+        let charge = async || Ok::<_, LockError>(amount);
+        locks.single_flight(key, &payment, charge).await.expect("no failure")
+    };
+    paid(&locks, "price", 1).await;
+
+    let (end, ends) = watch::channel(false);
+    let work = async || drop(ends.clone().wait_for(|has_ended| *has_ended).await);
+    let charge = async || {
+        work().await;
+        Ok::<u32, LockError>(1)
+    };
+    let payments =
+        join_all((0..30).map(|n| locks.single_flight(format!("pay:{n}"), &payment, charge)));
+    let jobs =
+        join_all((0..30).map(|n| locks.run(format!("job:{n}"), &job, async |_| work().await)));
+
+    let failover = async {
+        let is_running = |server: &RedisServer| {
+            server.cli(&["KEYS", "*:fence"]).lines().count() >= 30
+                && server.cli(&["KEYS", "pay:[0-9]*"]).lines().count() == 30
+        };
+        eventually("all run", || redis.servers().iter().all(is_running)).await;
+
+        begin_stuck_failover(&redis, "main");
+        let leader = redis.sentinels()[0].port();
+        eventually("the pause begins", || log.count(leader, "a failover has begun") == 1).await;
+        let new = promote_chosen_replica(&redis).await;
+
+        end.send_replace(true);
+        locks.invalidate("price", &payment).await.expect("it outwaits the failover");
+        new
+    };
+    let (payments, jobs, new) = guarded(async { tokio::join!(payments, jobs, failover) }).await;
+    assert!(payments.iter().all(Result::is_ok) && jobs.iter().all(Result::is_ok));
+    assert_eq!(locks.drain(Duration::from_secs(60)).await, 0);
+
+    assert_eq!(new.cli(&["EXISTS", "price:{price}:result"]), "0");
+    for number in 0..30 {
+        assert_eq!(new.cli(&["GET", &format!("pay:{{pay:{number}}}:result")]), "1");
+        let kept: u64 = new.cli(&["TTL", &format!("job:{number}")]).parse().expect("it exists");
+        assert!(kept > 3000, "{kept}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,21 +244,11 @@ async fn new_manager_is_paused_until_it_is_on_the_new_primary() {
     let locks = connect_during_failover(&redis).await;
     assert_paused(locks.try_lock("room").await);
 
-    // The sentinel sends its command only once, so the test repeats it.
-    let leader = &redis.sentinels()[0];
-    let chosen = || {
-        let replicas = leader.cli(&["SENTINEL", "REPLICAS", "main"]);
-        let (before, _) = replicas.split_once("promoted")?;
-        before.rsplit_once("\nport\n")?.1.lines().next()?.parse::<u16>().ok()
-    };
-    eventually("a replica is chosen", || chosen().is_some()).await;
-    let new = redis.servers().iter().find(|server| Some(server.port()) == chosen());
-    let new = new.expect("it is one of ours");
-    new.cli(&["ACL", "SETUSER", "default", "+replicaof"]);
-    new.cli(&["REPLICAOF", "NO", "ONE"]);
+    let new = promote_chosen_replica(&redis).await;
     redis.wait_until_moved(old.port());
 
     // The leader still reports the failover, because the other replica refuses to follow.
+    let leader = &redis.sentinels()[0];
     let _guard = locks.acquire("hall", &LONG).await.expect("it is free");
     assert_eq!(new.cli(&["EXISTS", "hall"]), "1");
     assert!(leader.cli(&["SENTINEL", "MASTER", "main"]).contains("failover_in_progress"));

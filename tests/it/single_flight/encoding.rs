@@ -7,7 +7,10 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use cache_lock::single_flight::{Kind, Recorded};
+use cache_lock::{
+    LockError, SingleFlight, SingleFlightError,
+    single_flight::{Kind, Recorded},
+};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::RECORDED;
@@ -18,12 +21,24 @@ use crate::common::{
 
 on_each_store_but_quorum!(
     value_that_json_keeps_is_recorded,
-    value_that_json_loses_stays_in_its_process
+    value_that_json_loses_is_computed_once_and_then_an_error
 );
+
+/// An empty list is left out, and is then missing when the value is read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Receipt {
+    note: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    items: Vec<u32>,
+}
 
 /// Two processes each request a value three times. Returns the number of computations, and the
 /// results.
-async fn round_trip<T>(store: &TestStore, value: &T) -> (usize, Vec<T>)
+async fn round_trip<T>(
+    store: &TestStore,
+    options: SingleFlight<Recorded>,
+    value: &T,
+) -> (usize, Vec<Result<T, LockError>>)
 where
     T: Clone + Debug + Send + Sync + 'static,
     Recorded: Kind<T>,
@@ -37,10 +52,10 @@ where
         for _ in 0..3 {
             let compute = async || {
                 computed.fetch_add(1, Ordering::SeqCst);
-                Ok::<_, Infallible>(value.clone())
+                Ok::<_, LockError>(value.clone())
             };
-            let value = locks.single_flight(key.clone(), &RECORDED, compute).await;
-            values.push(value.expect("no error"));
+            let value = locks.single_flight(key.clone(), &options, compute).await;
+            values.push(value.map_err(SingleFlightError::into_inner));
         }
     }
     (computed.into_inner(), values)
@@ -51,21 +66,40 @@ where
     T: Clone + Debug + PartialEq + Send + Sync + 'static,
     Recorded: Kind<T>,
 {
-    let (computed, values) = round_trip(store, &value).await;
+    let (computed, values) = round_trip(store, RECORDED, &value).await;
     assert_eq!(computed, 1, "{value:?}");
-    assert!(values.iter().all(|received| *received == value), "{value:?}: {values:?}");
+    for received in values {
+        assert_eq!(received.expect("no error"), value);
+    }
 }
 
-/// Asserts that each process computes the value once, and gets it unchanged.
+/// Asserts that only the first call gets the value, unless the flight is repeatable.
 async fn is_lost<T>(store: &TestStore, value: T)
 where
     T: Clone + Debug + Send + Sync + 'static,
     Recorded: Kind<T>,
 {
-    let (computed, values) = round_trip(store, &value).await;
-    let is_same = |received: &T| format!("{received:?}") == format!("{value:?}");
-    assert!(values.iter().all(is_same), "{value:?}: {values:?}");
-    assert_eq!(computed, 2, "{value:?}");
+    let shown = format!("{value:?}");
+    let is_same =
+        |received: &Result<T, _>| received.as_ref().is_ok_and(|it| format!("{it:?}") == shown);
+
+    let (computed, values) = round_trip(store, RECORDED, &value).await;
+    assert!(computed == 1 && is_same(&values[0]), "{shown:.99}: {computed} computations");
+    for later in &values[1..] {
+        let Err(error) = later else { panic!("{shown:.99} was returned again") };
+        assert!(error.may_have_taken_effect() && !error.is_retryable(), "{error}");
+
+        // The remedy for a value of another type would repeat the work.
+        let message = error.to_string();
+        assert!(
+            message.contains("could not be recorded") && !message.contains("`version`"),
+            "{message}"
+        );
+    }
+
+    // This is the remedy that the error names.
+    let (computed, values) = round_trip(store, RECORDED.repeatable(), &value).await;
+    assert!(computed == 6 && values.iter().all(is_same), "{shown:.99}: {computed} computations");
 }
 
 async fn value_that_json_keeps_is_recorded(store: TestStore) {
@@ -80,9 +114,12 @@ async fn value_that_json_keeps_is_recorded(store: TestStore) {
     is_kept(&store, BTreeMap::from([('a', 1), ('"', 2)])).await;
     is_kept(&store, (0..100).collect::<HashSet<i32>>()).await;
     is_kept(&store, std::time::Duration::from_nanos(1_000_000_001)).await;
-    let negative = round_trip(&store, &-0.0_f64).await;
+    let negative = round_trip(&store, RECORDED, &-0.0_f64).await;
     assert_eq!(negative.0, 1);
-    assert!(negative.1.iter().all(|received| received.is_sign_negative()), "{negative:?}");
+    assert!(
+        negative.1.iter().all(|it| it.as_ref().is_ok_and(|it| it.is_sign_negative())),
+        "{negative:?}"
+    );
     // Full-precision floats, whose last digit an inexact parser would lose.
     let mut bits = 0x0123_4567_89ab_cdef_u64;
     let mut doubles = vec![f64::MAX, f64::MIN_POSITIVE, 5e-324, 0.1 + 0.2];
@@ -98,7 +135,7 @@ async fn value_that_json_keeps_is_recorded(store: TestStore) {
     is_kept(&store, floats).await;
 }
 
-async fn value_that_json_loses_stays_in_its_process(store: TestStore) {
+async fn value_that_json_loses_is_computed_once_and_then_an_error(store: TestStore) {
     is_lost(&store, Some(None::<u8>)).await;
     is_lost(&store, Some(())).await;
     is_lost(&store, vec![Some(None::<u8>), None]).await;
@@ -107,6 +144,8 @@ async fn value_that_json_loses_stays_in_its_process(store: TestStore) {
     is_lost(&store, Some(f64::NAN)).await;
     is_lost(&store, HashMap::from([("rate".to_owned(), Some(f64::NEG_INFINITY))])).await;
     is_lost(&store, BTreeMap::from([((1, 2), 3)])).await;
+    is_lost(&store, Receipt { note: None, items: Vec::new() }).await;
+    is_lost(&store, "x".repeat(1_100_000)).await;
 }
 
 #[tokio::test]
@@ -132,9 +171,6 @@ async fn log_does_not_quote_value_that_json_loses() {
 
         let warnings = log.matching(|record| record.field("key") == "secret");
         let warnings = format!("{warnings:?}");
-        assert!(
-            warnings.contains("JSON round trip") && !warnings.contains("sk_live"),
-            "{warnings}"
-        );
+        assert!(warnings.contains("it cannot be") && !warnings.contains("sk_live"), "{warnings}");
     }
 }

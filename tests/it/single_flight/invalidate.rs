@@ -1,13 +1,20 @@
 //! After `invalidate`, no caller gets the old value, and no earlier computation records it.
 
-use std::time::Duration;
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, MemoryStore, OnLost};
-use test_support::{Proxy, RedisServer, Verdict, eventually};
+use test_support::{Cluster, Direction, Proxy, RedisServer, Verdict, eventually};
 use tokio::time::sleep;
 
-use super::{HOUR, LOCAL, LOCKED, RECORDED, Work, all, call, calling, sorted};
+use super::{Calling, HOUR, LOCAL, LOCKED, RECORDED, Work, all, call, calling, sorted};
 use crate::common::{
+    log::Log,
     proxied::{behind_proxy, connect_through},
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, on_each_store_but_quorum, release},
@@ -17,8 +24,9 @@ on_each_store_but_quorum!(
     every_process_computes_again,
     only_that_version_and_namespace_is_deleted,
     body_that_holds_the_key_may_invalidate,
-    computation_may_not_invalidate_itself,
-    taken_lock_is_an_error_but_the_record_goes
+    computation_may_invalidate_itself,
+    taken_lock_does_not_delay_it,
+    it_works_during_a_drain
 );
 
 simulated! {
@@ -26,11 +34,21 @@ simulated! {
         running_computation_leaves_no_record,
         running_refresh_leaves_no_record,
         computation_that_has_lost_its_lock_records_nothing,
-        value_that_json_would_change_is_dropped,
-        cancelled_call_leaves_no_lock;
+        marker_of_an_unrecordable_value_is_deleted,
+        later_caller_elsewhere_gets_a_new_value,
+        other_version_still_records;
     each_store: kept_values_are_dropped, earlier_waiter_takes_over_from_a_dropped_leader, later_callers_share_a_new_computation;
     [quorum]: quorum_has_no_record_to_delete;
-    alone: outage_is_an_error, refused_deletion_is_an_error, unanswered_deletion_is_an_error;
+    alone:
+        outage_is_an_error,
+        short_outage_is_waited_out,
+        refused_request_is_an_error,
+        unanswered_request_is_an_error,
+        later_caller_shares_no_earlier_read,
+        later_caller_shares_no_earlier_write,
+        it_is_one_request_with_the_minimal_rights_on_a_full_server,
+        it_works_on_a_cluster,
+        failing_leaders_of_an_old_flight_wake_one_waiter_each;
 }
 
 async fn value(locks: &LockManager, work: &Work) -> usize {
@@ -76,40 +94,187 @@ async fn body_that_holds_the_key_may_invalidate(store: TestStore) {
     assert_eq!(value(&locks, &work).await, 2);
 }
 
-async fn computation_may_not_invalidate_itself(store: TestStore) {
+async fn computation_may_invalidate_itself(store: TestStore) {
     let locks = store.manager().await;
-    let compute = async || locks.invalidate("room", &RECORDED).await;
+    let compute = async || locks.invalidate("room", &RECORDED).await.map(|()| 7_usize);
 
-    let error = locks.single_flight("room", &RECORDED, compute).await.expect_err("it is refused");
-    assert!(matches!(error.into_inner(), LockError::Nested { .. }));
+    assert_eq!(locks.single_flight("room", &RECORDED, compute).await.ok(), Some(7));
+    assert_eq!(value(&locks, &Work::that_is_done()).await, 1);
 }
 
-async fn taken_lock_is_an_error_but_the_record_goes(store: TestStore) {
+async fn taken_lock_does_not_delay_it(store: TestStore) {
     let (here, there) = (store.manager().await, store.manager().await);
     let work = Work::that_is_done();
     assert_eq!(value(&here, &work).await, 1);
     let guard = there.acquire("room", &PATIENT).await.expect("it is free");
 
-    let error = here.invalidate("room", &RECORDED.lock(ONCE)).await.expect_err("it is taken");
-    assert!(error.is_contended(), "{error}");
-
+    here.invalidate("room", &RECORDED.lock(ONCE)).await.expect("no failure");
     release(guard).await;
-    assert_eq!(value(&here, &work).await, 2);
+
+    // The note concerns only that holder.
+    assert_eq!([value(&here, &work).await, value(&there, &work).await], [2; 2]);
+}
+
+async fn it_works_during_a_drain(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
+    let work = Work::that_is_done();
+    assert_eq!(value(&there, &work).await, 1);
+    let guard = here.acquire("job", &PATIENT).await.expect("it is free");
+
+    tokio::join!(biased; here.drain(HOUR), async {
+        here.invalidate("room", &RECORDED).await.expect("no failure");
+        release(guard).await;
+    });
+    assert_eq!(value(&there, &work).await, 2);
 }
 
 /// Invalidates while the computation of `work` runs, and then lets it end.
 async fn invalidate_during(work: &Work, locks: &LockManager) {
     eventually("it computes", || work.begun() == 1).await;
+    locks.invalidate("room", &RECORDED.lock(ONCE)).await.expect("no failure");
+    work.let_go();
+}
 
-    let ending = async {
-        sleep(ms(500)).await;
+async fn later_caller_elsewhere_gets_a_new_value(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
+    let work = Work::that_waits();
+    let earlier = tokio::spawn(all([(); 2].map(|()| calling(&there, RECORDED, &work))));
+    eventually("it computes", || work.begun() == 1).await;
+
+    here.invalidate("room", &RECORDED.lock(ONCE)).await.expect("no failure");
+    let later = [(); 3].map(|()| calling(&there, RECORDED, &work));
+    work.let_go();
+
+    assert_eq!(sorted(&all(later).await).0, [2; 3]);
+    assert_eq!(sorted(&earlier.await.expect("no panic")).0, [1; 2]);
+    assert_eq!(value(&here, &work).await, 2);
+}
+
+async fn other_version_still_records(store: TestStore) {
+    let (locks, work) = (store.manager().await, Work::that_waits());
+    let computing = tokio::spawn(calling(&locks, RECORDED.version(2), &work));
+    invalidate_during(&work, &locks).await;
+
+    assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+    assert_eq!(call(locks, RECORDED.version(2), work).await.ok(), Some(1));
+}
+
+/// Invalidates while the reply to a request of `earlier` is on its way, and then calls again.
+async fn value_after_held_reply(
+    is_held: impl AsyncFnOnce(&LockManager, &Proxy, &Work) -> Calling,
+) -> usize {
+    let (server, proxy, there) = behind_proxy().await;
+    let here = LockManager::connect(&server.url()).await.expect("it runs");
+    let work = Work::that_waits();
+
+    let earlier = tokio::spawn(is_held(&there, &proxy, &work).await);
+    sleep(ms(50)).await;
+    assert_eq!(server.cli(&["GET", "room:{room}:result"]), "1");
+    assert!(!earlier.is_finished());
+
+    here.invalidate("room", &RECORDED.lock(ONCE)).await.expect("no failure");
+    let later = calling(&there, RECORDED, &work);
+    proxy.pass();
+
+    let (earlier, later) = tokio::join!(earlier, later);
+    assert_eq!(earlier.expect("no panic").ok(), Some(1));
+    later.expect("no error")
+}
+
+async fn later_caller_shares_no_earlier_read() {
+    let later = value_after_held_reply(async |locks, proxy, work| {
         work.let_go();
-    };
-    let (invalidated, ()) = tokio::join!(locks.invalidate("room", &RECORDED), ending);
-    invalidated.expect("no failure");
+        value(locks, work).await;
+
+        proxy.set(Direction::Replies, test_support::Fault::Hold);
+        calling(locks, RECORDED, work)
+    });
+    assert_eq!(later.await, 2);
+}
+
+async fn later_caller_shares_no_earlier_write() {
+    let later = value_after_held_reply(async |locks, proxy, work| {
+        let load_script = async || Ok::<_, LockError>(0);
+        locks.single_flight("hall", &RECORDED, load_script).await.expect("no failure");
+
+        let computing = tokio::spawn(calling(locks, RECORDED, work));
+        eventually("it computes", || work.begun() == 1).await;
+
+        proxy.set(Direction::Replies, test_support::Fault::Hold);
+        work.let_go();
+        Box::pin(async { computing.await.expect("no panic") }) as Calling
+    });
+    assert_eq!(later.await, 2);
+}
+
+async fn it_is_one_request_with_the_minimal_rights_on_a_full_server() {
+    let minimum = "resetchannels ~room* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let server = RedisServer::builder().user("app", "word", minimum).start();
+    let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
+    let work = Work::that_waits();
+    locks.invalidate("room", &RECORDED).await.expect("this loads the script");
+    assert_eq!(server.cli(&["KEYS", "*"]), "", "a free lock needs no note");
+
+    let computing = tokio::spawn(calling(&locks, RECORDED, &work));
+    eventually("it computes", || work.begun() == 1).await;
+
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    let scripts = || server.calls("eval") + server.calls("evalsha");
+    let before = scripts();
+    locks.invalidate("room", &RECORDED.lock(ONCE)).await.expect("no failure");
+    assert_eq!(scripts() - before, 1);
+    server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
+
+    work.let_go();
+    assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+    assert_eq!([value(&locks, &work).await, value(&locks, &work).await], [2; 2]);
+    assert_eq!(server.cli(&["KEYS", "*void*"]), "");
+}
+
+async fn it_works_on_a_cluster() {
+    let cluster = Cluster::from_stock();
+    let locks = LockManager::connect(&cluster.url()).await.expect("the cluster runs");
+
+    for key in cluster.key_on_each_primary("room") {
+        let first = async || locks.invalidate(&*key, &RECORDED).await.map(|()| 1);
+        assert_eq!(locks.single_flight(&*key, &RECORDED, first).await.ok(), Some(1));
+
+        let second = async || Ok::<_, LockError>(2);
+        assert_eq!(locks.single_flight(&*key, &RECORDED, second).await.ok(), Some(2));
+    }
+}
+
+async fn failing_leaders_of_an_old_flight_wake_one_waiter_each() {
+    const CALLERS: usize = 200;
+    let locks = LockManager::in_memory();
+    let polls = Arc::new(AtomicUsize::new(0));
+
+    let calls = (0..CALLERS).map(|_| {
+        let (locks, polls) = (locks.clone(), Arc::clone(&polls));
+        let mut call = Box::pin(async move {
+            let fail = async || {
+                sleep(ms(1)).await;
+                Err::<usize, _>(super::Failed(0))
+            };
+            locks.single_flight("room", &LOCAL, fail).await
+        });
+
+        Box::pin(poll_fn(move |context| {
+            polls.fetch_add(1, Ordering::Relaxed);
+            call.as_mut().poll(context)
+        })) as Calling
+    });
+    let outcomes = tokio::spawn(all(Vec::from_iter(calls)));
+    sleep(ms(5)).await;
+    locks.invalidate("room", &LOCAL).await.expect("no failure");
+
+    assert_eq!(sorted(&outcomes.await.expect("no panic")).1.len(), CALLERS);
+    let polls = polls.load(Ordering::Relaxed);
+    assert!(polls <= 4 * CALLERS, "{polls}");
 }
 
 async fn running_computation_leaves_no_record(store: TestStore) {
+    let log = Log::record();
     let (here, there) = (store.manager().await, store.manager().await);
     let work = Work::that_waits();
     let computing = tokio::spawn(calling(&there, RECORDED, &work));
@@ -117,6 +282,7 @@ async fn running_computation_leaves_no_record(store: TestStore) {
     invalidate_during(&work, &here).await;
     assert_eq!(computing.await.expect("no panic").ok(), Some(1));
     assert_eq!(value(&there, &work).await, 2);
+    assert!(log.matching(|record| record.message().contains("not recorded")).is_empty());
 }
 
 async fn running_refresh_leaves_no_record(store: TestStore) {
@@ -148,29 +314,17 @@ async fn computation_that_has_lost_its_lock_records_nothing(store: TestStore) {
     assert_eq!(value(&here, &work).await, 2);
 }
 
-async fn value_that_json_would_change_is_dropped(store: TestStore) {
+async fn marker_of_an_unrecordable_value_is_deleted(store: TestStore) {
     let locks = store.manager().await;
     let read = async |value: f64| {
         let compute = async || Ok::<_, LockError>(value);
-        locks.single_flight("room", &RECORDED, compute).await.expect("no error")
+        locks.single_flight("room", &RECORDED, compute).await.ok()
     };
 
-    assert!(read(f64::NAN).await.is_nan());
-    assert!(read(1.0).await.is_nan(), "the process keeps it");
+    assert!(read(f64::NAN).await.is_some_and(f64::is_nan));
+    assert_eq!(read(1.0).await, None);
     locks.invalidate("room", &RECORDED).await.expect("no failure");
-    assert!(read(1.0).await.is_finite());
-}
-
-async fn cancelled_call_leaves_no_lock(store: TestStore) {
-    let (here, there) = (store.manager().await, store.manager().await);
-
-    for micros in (0..4000).step_by(100) {
-        let invalidating = here.invalidate("room", &RECORDED);
-        let _ = tokio::time::timeout(Duration::from_micros(micros), invalidating).await;
-
-        let options = PATIENT.timeout(ms(900));
-        release(there.acquire("room", &options).await.expect("it is released")).await;
-    }
+    assert_eq!(read(1.0).await, Some(1.0));
 }
 
 async fn kept_values_are_dropped(store: TestStore) {
@@ -245,27 +399,43 @@ async fn outage_is_an_error() {
     assert_eq!(value(&locks, &work).await, 2);
 }
 
-async fn refused_deletion_is_an_error() {
-    let server = RedisServer::start();
-    let proxy = Proxy::with_rule(server.port(), |command, _| match command.first() {
-        Some(name) if name == "DEL" => Verdict::Refuse("NOPERM this user may not run DEL"),
-        _ => Verdict::Pass,
-    });
-    let (locks, work) = (connect_through(&server, &proxy).await, Work::that_is_done());
+async fn short_outage_is_waited_out() {
+    let store = MemoryStore::new();
+    let locks = LockManager::builder().in_memory(store.clone()).expect("it is valid");
+    let work = Work::that_is_done();
     assert_eq!(value(&locks, &work).await, 1);
 
-    let error = locks.invalidate("room", &RECORDED).await.expect_err("it is refused");
-    assert!(matches!(error, LockError::Backend { .. }), "{error}");
-    release(locks.acquire("room", &PATIENT.timeout(ms(900))).await.expect("it is free")).await;
+    store.fail();
+    let (invalidated, ()) = tokio::join!(locks.invalidate("room", &RECORDED), async {
+        sleep(ms(1500)).await;
+        store.recover();
+    });
+
+    invalidated.expect("no failure");
+    assert_eq!(value(&locks, &work).await, 2);
 }
 
-async fn unanswered_deletion_is_an_error() {
+async fn refused_request_is_an_error() {
+    let server = RedisServer::start();
+    let proxy = Proxy::with_rule(server.port(), |command, _| {
+        let is_refused = command.iter().any(|word| word.contains(".void"));
+        if is_refused { Verdict::Refuse("NOPERM no access to this key") } else { Verdict::Pass }
+    });
+    let locks = connect_through(&server, &proxy).await;
+
+    let start = tokio::time::Instant::now();
+    let error = locks.invalidate("room", &RECORDED).await.expect_err("it is refused");
+    assert!(matches!(error, LockError::Backend { .. }), "{error}");
+    assert!(start.elapsed() < ms(100), "a retry cannot help");
+}
+
+async fn unanswered_request_is_an_error() {
     let (_server, proxy, locks) = behind_proxy().await;
     let work = Work::that_is_done();
     assert_eq!(value(&locks, &work).await, 1);
 
     proxy.swallow_replies_from("room:{room}:result");
-    let error = locks.invalidate("room", &RECORDED).await.expect_err("it has no reply");
+    let error = locks.invalidate("room", &RECORDED.lock(ONCE)).await.expect_err("it has no reply");
     assert!(error.is_retryable(), "{error}");
 
     proxy.pass();

@@ -61,7 +61,7 @@ async fn value_that_is_too_large_is_not_recorded(store: TestStore) {
 
     // The JSON encoding adds two quotes.
     for (max_size, computed) in [(9, [1, 2]), (10, [3, 3])] {
-        let options = RECORDED.max_size(max_size);
+        let options = RECORDED.max_size(max_size).repeatable();
         for number in computed {
             let compute = async || {
                 let _ = work.compute().await;
@@ -73,7 +73,7 @@ async fn value_that_is_too_large_is_not_recorded(store: TestStore) {
         }
     }
 
-    let warnings = log.matching(|record| record.field("max_size") == "9");
+    let warnings = log.matching(|record| record.field("error").ends_with("`max_size` is 9"));
     assert!(!warnings.is_empty());
     assert!(warnings.iter().all(|record| record.field("warning").contains("not_recorded")));
 }
@@ -158,8 +158,8 @@ async fn round_trips_are_those_of_docs() {
 
     server.cli(&["DEL", "room:{room}:result"]);
     // One lookup before the lock and one under it. Recording the value and releasing each read the
-    // lock, which a plain command acquired.
-    assert_eq!(cost(RECORDED, 100).await, (4, 4));
+    // lock, which a plain command acquired. The second lookup and the write also read the note.
+    assert_eq!(cost(RECORDED, 100).await, (4, 6));
     assert_eq!(server.calls("set"), 2, "the lock and the record");
 }
 

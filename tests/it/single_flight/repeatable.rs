@@ -7,13 +7,13 @@ use cache_lock::{
     single_flight::{Kind, Recorded},
 };
 use futures_util::future::join_all;
-use test_support::{Cluster, Fault, RedisServer};
+use test_support::{Cluster, Fault, Proxy, RedisServer};
 use tokio::time::{Instant, sleep};
 
 use super::{Failed, HOUR, Work, call, is_contended};
 use crate::common::{
     log::Log,
-    proxied::behind_proxy,
+    proxied::{behind_proxy, connect_through},
     simulated::{ms, simulated},
     store::{PATIENT, TestStore},
     timing::{ATTEMPT, assert_within},
@@ -31,7 +31,13 @@ simulated! {
         outage_of_one_node_leaves_the_others_in_use,
         quorum_is_used_again_after_its_outage,
         fenced_flight_still_needs_its_lock,
-        contention_and_denial_are_still_errors,
+        denial_is_still_an_error,
+        lost_lock_is_still_an_error,
+        process_computes_once_beside_a_holder_that_does_not_finish,
+        waiter_behind_a_hung_computation_gets_contended,
+        burst_is_no_outage,
+        flight_computes_during_and_after_a_drain,
+        caller_that_joins_late_gets_a_new_unrecordable_value,
         computation_without_the_server_cannot_wait_for_itself,
         drain_waits_for_a_computation_without_the_server;
 }
@@ -41,8 +47,7 @@ const IN_TURN: SingleFlight = SingleFlight::new().repeatable();
 /// The options from docs/single-flight.md.
 const CACHE: SingleFlight<Recorded> = SingleFlight::new().record(HOUR).repeatable();
 
-/// How long a flight may take to notice that its request for the lock has failed.
-const NOTICE: Duration = ms(110);
+const TIMEOUT: Duration = ms(2000);
 
 async fn value<K: Kind<usize>>(
     locks: &LockManager,
@@ -95,7 +100,7 @@ async fn known_outage_delays_no_key() {
 
     let start = Instant::now();
     assert_eq!(value(&locks, "room", CACHE, 1).await, Some(1));
-    assert_within(start.elapsed(), ATTEMPT..=ATTEMPT + NOTICE);
+    assert_within(start.elapsed(), ATTEMPT..=ATTEMPT + ms(10));
 
     for number in 0..50 {
         let key = format!("room:{number}");
@@ -153,7 +158,7 @@ async fn full_server_serves_hits_and_misses() {
 
     let start = Instant::now();
     assert_eq!(value(&locks, "house", CACHE, 2).await, Some(2));
-    assert!(start.elapsed() <= NOTICE, "{:?}", start.elapsed());
+    assert!(start.elapsed() <= ms(10), "{:?}", start.elapsed());
     assert_eq!(value(&locks, "room", CACHE, 3).await, Some(1));
 }
 
@@ -224,14 +229,10 @@ async fn fenced_flight_still_needs_its_lock() {
     assert_eq!(work.begun(), 0);
 }
 
-async fn contention_and_denial_are_still_errors() {
+async fn denial_is_still_an_error() {
     let server = RedisServer::start();
-    let connect = async || LockManager::connect(&server.url()).await.expect("the server runs");
-    let (locks, other) = (connect().await, connect().await);
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let work = Work::that_is_done();
-
-    let _held = other.acquire("room", &PATIENT).await.expect("it is free");
-    assert!(is_contended(&call(locks.clone(), CACHE, work.clone()).await));
 
     server.cli(&["ACL", "SETUSER", "default", "resetkeys"]);
     let outcome = call(locks, CACHE, work.clone()).await;
@@ -240,6 +241,122 @@ async fn contention_and_denial_are_still_errors() {
     };
     assert_eq!(source.kind(), BackendErrorKind::Denied);
     assert_eq!(work.begun(), 0);
+}
+
+async fn lost_lock_is_still_an_error() {
+    let locks = LockManager::in_memory();
+    let computing = tokio::spawn(call(locks.clone(), CACHE, Work::that_waits()));
+    sleep(ms(10)).await;
+
+    locks.force_release("room").await.expect("no failure").expect("it was held");
+    let outcome = computing.await.expect("no panic");
+    assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::Lost { .. }))), "{outcome:?}");
+}
+
+async fn process_computes_once_beside_a_holder_that_does_not_finish() {
+    async fn check<K: Kind<usize>>(options: SingleFlight<K>) {
+        let store = TestStore::redis();
+        let (locks, paused) = (store.manager().await, store.manager().await);
+        let _held = paused.acquire("room", &PATIENT).await.expect("it is free");
+
+        let work = Work::that_is_done();
+        let compute = async || {
+            sleep(ms(1900)).await;
+            work.compute().await
+        };
+        let start = Instant::now();
+        let outcomes = join_all((0..20).map(|_| locks.single_flight("room", &options, compute)));
+
+        for outcome in outcomes.await {
+            assert!(matches!(outcome, Ok(1)), "{outcome:?}");
+        }
+        assert_within(start.elapsed(), ms(3900)..=ms(3950));
+    }
+
+    check(CACHE).await;
+    check(IN_TURN).await;
+}
+
+async fn waiter_behind_a_hung_computation_gets_contended() {
+    for locks in [LockManager::in_memory(), failed_manager()] {
+        let work = Work::that_waits();
+        let _hung = tokio::spawn(call(locks.clone(), CACHE, work.clone()));
+        sleep(ms(10)).await;
+
+        let start = Instant::now();
+        assert!(is_contended(&call(locks, CACHE, work.clone()).await));
+        assert_within(start.elapsed(), TIMEOUT * 2..=TIMEOUT * 2 + ms(10));
+        assert_eq!(work.begun(), 1);
+    }
+}
+
+/// The values need 4 s on this link, which is several attempts.
+async fn burst_is_no_outage() {
+    let server = RedisServer::start();
+    let link = Proxy::with_bandwidth(server.port(), 5_000_000);
+    let options = CACHE.lock(PATIENT.timeout(ms(30_000)));
+    let work = Work::that_is_done();
+
+    let view_all = async |locks: LockManager| {
+        let compute = async || work.compute().await.map(|_| "x".repeat(100_000));
+        let views =
+            (0..200).map(|page| locks.single_flight(format!("page:{page}"), &options, compute));
+        assert!(join_all(views).await.iter().all(Result::is_ok));
+    };
+
+    view_all(LockManager::connect(&server.url()).await.expect("it runs")).await;
+    view_all(connect_through(&server, &link).await).await;
+    assert_eq!(work.begun(), 200);
+}
+
+async fn flight_computes_during_and_after_a_drain() {
+    let locks = LockManager::in_memory();
+    assert_eq!(value(&locks, "house", CACHE, 1).await, Some(1));
+    let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
+
+    let check = async || {
+        assert_eq!(value(&locks, "house", CACHE, 2).await, Some(1));
+
+        let work = Work::that_is_done();
+        let compute = async || {
+            sleep(ms(10)).await;
+            work.compute().await
+        };
+        let outcomes = join_all((0..5).map(|_| locks.single_flight("room", &CACHE, compute))).await;
+        assert!(outcomes.iter().all(|outcome| matches!(outcome, Ok(1))), "{outcomes:?}");
+    };
+
+    // The drain must not wait for this computation, which never ends.
+    let during = async {
+        check().await;
+        let hung = tokio::spawn(call(locks.clone(), IN_TURN.lock(PATIENT), Work::that_waits()));
+        sleep(ms(10)).await;
+        hung.abort_handle()
+    };
+    let (interrupted, ()) = tokio::join!(biased; locks.drain(ms(25_000)), async {
+        let hung = during.await;
+        drop(guard);
+        sleep(ms(100)).await;
+        assert!(!hung.is_finished());
+        hung.abort();
+    });
+
+    assert_eq!(interrupted, 0);
+    check().await;
+}
+
+/// Without a write, the process cannot know whether the value was invalidated before that call.
+async fn caller_that_joins_late_gets_a_new_unrecordable_value() {
+    let (locks, work) = (LockManager::in_memory(), Work::that_waits());
+    let options = CACHE.max_size(0);
+    let early = [(); 2].map(|()| tokio::spawn(super::calling(&locks, options, &work)));
+    sleep(ms(10)).await;
+    let late = [(); 2].map(|()| tokio::spawn(super::calling(&locks, options, &work)));
+    work.let_go();
+
+    let outcomes = join_all(early.into_iter().chain(late)).await;
+    let values = Vec::from_iter(outcomes.into_iter().map(|it| it.expect("no panic").ok()));
+    assert_eq!(values, [1, 1, 2, 2].map(Some));
 }
 
 async fn computation_without_the_server_cannot_wait_for_itself() {

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use cache_lock::{LockGuard, LockManager, SingleFlight, single_flight::Recorded};
-use test_support::{Proxy, RedisServer};
+use test_support::{Proxy, RedisServer, Verdict};
 use tokio::{
     task::JoinSet,
     time::{Instant, timeout},
@@ -20,6 +20,8 @@ simulated! {
         many_values_delay_no_renewal,
         values_that_have_grown_delay_no_renewal,
         cancelled_reads_delay_no_renewal,
+        readers_on_a_slow_link_cost_no_lease,
+        lagging_replica_repeats_no_work,
         known_size_takes_one_round_trip,
         many_small_values_take_few_round_trips,
         user_with_the_minimal_rights_reads_each_size,
@@ -116,6 +118,45 @@ async fn cancelled_reads_delay_no_renewal() {
     assert_still_held(guard).await;
 }
 
+async fn readers_on_a_slow_link_cost_no_lease() {
+    let server = RedisServer::start();
+    let writer = connect(&server, server.port()).await;
+    for_each(0..40, |page| write(writer.clone(), page, 60_000)).await;
+
+    let link = Proxy::with_bandwidth(server.port(), 800_000);
+    let locks = connect(&server, link.port()).await;
+    let guard = locks.acquire("room", &PATIENT.expire(ms(2000))).await.expect("it is free");
+
+    for_each(0..40, |page| {
+        let locks = locks.clone();
+        async move {
+            for _ in 0..4 {
+                read(locks.clone(), page, 60_000).await;
+            }
+        }
+    })
+    .await;
+    assert_still_held(guard).await;
+}
+
+async fn lagging_replica_repeats_no_work() {
+    let server = RedisServer::start();
+    let proxy = Proxy::with_rule(server.port(), |command, _| match command {
+        [name, _, rest @ ..] if name.starts_with("GET") => {
+            Verdict::Instead([&[name.clone(), "not replicated yet".to_owned()], rest].concat())
+        }
+        _ => Verdict::Pass,
+    });
+    let locks = connect(&server, proxy.port()).await;
+
+    // The second read knows the size, and so begins with another command.
+    for (page, size) in [10, 12_000, 30_000, 1_000_000].into_iter().enumerate() {
+        write(locks.clone(), page, size).await;
+        read(locks.clone(), page, size).await;
+        read(locks.clone(), page, size).await;
+    }
+}
+
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 async fn round_trips(calls: impl Future) -> u128 {
@@ -125,8 +166,8 @@ async fn round_trips(calls: impl Future) -> u128 {
 }
 
 async fn known_size_takes_one_round_trip() {
-    // Eight such values fit into the bytes that the link allows in flight.
-    for (size, callers) in [(10, 1), (30_000, 1), (1_000_000, 1), (30_000, 8)] {
+    // Six such values fit into the bytes that the link allows in flight.
+    for (size, callers) in [(10, 1), (30_000, 1), (1_000_000, 1), (30_000, 6)] {
         let server = RedisServer::start();
         let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
         let locks = connect(&server, link.port()).await;

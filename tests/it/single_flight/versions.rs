@@ -16,8 +16,8 @@ use crate::common::{
 };
 
 on_each_store_but_quorum!(
-    each_program_computes_once_beside_record_it_cannot_read,
-    each_program_computes_once_beside_stale_record_it_cannot_read,
+    cache_leaves_a_record_that_it_cannot_read,
+    cache_leaves_a_stale_record_that_it_cannot_read,
     each_version_has_its_own_record,
     record_of_another_type_is_an_error,
     log_does_not_quote_record_of_another_type
@@ -25,8 +25,7 @@ on_each_store_but_quorum!(
 
 simulated! {
     without_quorum:
-        own_value_lasts_no_longer_than_record,
-        own_value_lasts_no_longer_than_its_ttl,
+        cache_records_once_the_other_record_has_expired,
         record_of_another_type_that_appears_during_the_wait_is_an_error;
 }
 
@@ -48,15 +47,15 @@ async fn text(
     locks.single_flight("room", &options, compute).await.expect("no error")
 }
 
-async fn each_computes_once(store: &TestStore, options: SingleFlight<Recorded>) {
+async fn record_is_left(store: &TestStore, options: SingleFlight<Recorded>) {
     let texts = AtomicUsize::new(0);
     let numbers = Work::that_is_done();
     let (old, new) = (store.manager().await, store.manager().await);
-    for _ in 0..100 {
+    for number in 1..=10 {
         assert_eq!(text(&old, options, &texts).await, "text 1");
-        assert_eq!(call(new.clone(), options, numbers.clone()).await.ok(), Some(1));
+        assert_eq!(call(new.clone(), options, numbers.clone()).await.ok(), Some(number));
     }
-    assert_eq!((texts.load(Ordering::SeqCst), numbers.begun()), (1, 1));
+
     // The first record is left alone, so another old process finds it.
     assert_eq!(text(&store.manager().await, options, &texts).await, "text 1");
     if let Some(server) = store.server() {
@@ -64,12 +63,12 @@ async fn each_computes_once(store: &TestStore, options: SingleFlight<Recorded>) 
     }
 }
 
-async fn each_program_computes_once_beside_record_it_cannot_read(store: TestStore) {
-    each_computes_once(&store, CACHE).await;
+async fn cache_leaves_a_record_that_it_cannot_read(store: TestStore) {
+    record_is_left(&store, CACHE).await;
 }
 
-async fn each_program_computes_once_beside_stale_record_it_cannot_read(store: TestStore) {
-    each_computes_once(&store, CACHE.stale(HOUR)).await;
+async fn cache_leaves_a_stale_record_that_it_cannot_read(store: TestStore) {
+    record_is_left(&store, CACHE.stale(HOUR)).await;
 }
 
 #[track_caller]
@@ -131,16 +130,16 @@ async fn log_does_not_quote_record_of_another_type(store: TestStore) {
     locks.single_flight("token", &CACHE, number).await.expect("no error");
 
     let warnings = log.matching(|record| {
-        record.field("key") == "token" && record.message().contains("has another type")
+        record.field("key") == "token" && record.field("error").contains("has another type")
     });
     assert!(!warnings.is_empty());
     for warning in warnings {
-        assert!(warning.field("error").starts_with("a data error at line 1"), "{warning:?}");
+        assert!(warning.field("error").contains("(a data error at line 1"), "{warning:?}");
         assert!(!format!("{warning:?}").contains("sk_live"), "{warning:?}");
     }
 }
 
-async fn own_value_lasts_no_longer_than_record(store: TestStore) {
+async fn cache_records_once_the_other_record_has_expired(store: TestStore) {
     let texts = AtomicUsize::new(0);
     let old = store.manager().await;
     let new = store.manager().await;
@@ -155,20 +154,6 @@ async fn own_value_lasts_no_longer_than_record(store: TestStore) {
     // The record is now the new program's.
     let other = store.manager().await;
     assert_eq!(call(other, RECORDED, work.clone()).await.ok(), Some(2));
-}
-
-async fn own_value_lasts_no_longer_than_its_ttl(store: TestStore) {
-    let texts = AtomicUsize::new(0);
-    let locks = store.manager().await;
-    text(&locks, RECORDED, &texts).await;
-
-    let work = Work::that_is_done();
-    let brief = SingleFlight::new().record(ms(1)).repeatable();
-    for number in 1..4 {
-        assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(number));
-
-        sleep(ms(1)).await;
-    }
 }
 
 async fn each_version_has_its_own_record(store: TestStore) {

@@ -159,13 +159,12 @@ impl<'a> AcquireCall<'a> {
         }
     }
 
-    /// A failover may have paused acquisitions, or the holder may be a flight that only retries the
-    /// write of its value. This wait has then failed because of an outage, which `Contended` would
-    /// hide.
+    /// A failover may have paused acquisitions. This wait has then failed because of an outage,
+    /// which `Contended` would hide.
     fn blame_outage(&self, refusal: Refusal) -> Refusal {
         match refusal {
             Refusal::Busy { .. } => {
-                self.manager.queues.outage(&self.key).map_or(refusal, Refusal::Backend)
+                self.manager.backend.store.why_paused().map_or(refusal, Refusal::Backend)
             }
             other => other,
         }

@@ -1,10 +1,14 @@
-//! The servers that repeatable flights know to be down, and do not wait for.
+//! What flights know of failing servers.
 //!
-//! A flight reports the failure of its request. From then on, a task on the driver probes that
+//! Repeatable flights do not wait for a server that is down. A flight reports the failure of its request. From then on, a task on the driver probes that
 //! server until it responds, so no caller has to wait to find out whether the outage has ended. The
 //! nodes of a cluster count separately, since the others still have their recorded values.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{
     driver::Driver,
@@ -24,6 +28,9 @@ const PROBE_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) struct Outages {
     /// Each of these has a task that probes it.
     nodes: Arc<Mutex<BTreeSet<String>>>,
+    /// The errors of the flights that keep their locks only to retry the write of a value. A timeout
+    /// behind such a holder is due to the outage, and is no contention.
+    pub(crate) failed_writes: Mutex<BTreeMap<LockKey, BackendError>>,
 }
 
 impl Outages {

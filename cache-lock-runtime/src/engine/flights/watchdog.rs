@@ -11,7 +11,10 @@ use std::{
     task::{Context, Wake, Waker},
 };
 
-use super::{LEAD_TIMEOUT, Leader, Leadership};
+use super::{
+    caller::Leader,
+    flight::{Flight, LEAD_TIMEOUT},
+};
 use crate::{
     driver::{Alarm, Driver},
     util::{clock::Instant, mutex::Mutex},
@@ -22,7 +25,7 @@ impl Leader<'_> {
     /// [`LEAD_TIMEOUT`], another caller may lead too.
     pub(crate) async fn watched<F: Future>(&self, step: F) -> F::Output {
         let watchdog = Arc::new(Watchdog {
-            leadership: Arc::clone(&self.caller.flight.leadership),
+            flight: Arc::clone(&self.caller.flight),
             driver: Arc::clone(self.driver),
             task: Mutex::new(Waker::noop().clone()),
             alarm: Mutex::default(),
@@ -39,7 +42,7 @@ impl Leader<'_> {
 }
 
 struct Watchdog {
-    leadership: Arc<Leadership>,
+    flight: Arc<Flight>,
     driver: Arc<Driver>,
     task: Mutex<Waker>,
     /// Set from a wake-up until the next poll.
@@ -76,9 +79,8 @@ struct OnAlarm(Weak<Watchdog>);
 
 impl Wake for OnAlarm {
     fn wake(self: Arc<Self>) {
-        let Some(watchdog) = self.0.upgrade() else { return };
-
-        watchdog.leadership.free();
-        watchdog.leadership.wake_one(&watchdog.driver);
+        if let Some(watchdog) = self.0.upgrade() {
+            watchdog.flight.free_lead(&watchdog.driver);
+        }
     }
 }

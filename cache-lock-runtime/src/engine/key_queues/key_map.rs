@@ -57,9 +57,7 @@ pub(super) struct EntryState {
     pub(super) time: Instant,
     pub(super) request: Option<OpenRequest>,
     pub(super) expected: Expected,
-    /// Present while a flight waits for the queue to give the lock back.
-    #[cfg(feature = "serde")]
-    pub(super) given_back: Option<Arc<crate::util::signal::Signal>>,
+    pub(super) observers: Option<super::observers::Observers>,
 }
 
 impl EntryState {
@@ -90,8 +88,7 @@ impl KeyEntry {
             time,
             request: None,
             expected: Expected::default(),
-            #[cfg(feature = "serde")]
-            given_back: None,
+            observers: None,
         });
 
         Self { key, lane, hash, gone: AtomicBool::new(false), state }

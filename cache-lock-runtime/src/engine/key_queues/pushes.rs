@@ -16,11 +16,7 @@ impl KeyQueues {
             Push::Demand { key, token } => (key, token, |machine, token| machine.on_demand(token)),
             Push::Yielded { key, token } => (key, token, |machine, token| machine.on_yield(token)),
             Push::Revoked { key, token } => (key, token, |machine, token| machine.on_revoke(token)),
-            #[cfg(feature = "serde")]
-            Push::Recorded { key } => return self.value_hints.note_recorded(&key),
-            #[cfg(not(feature = "serde"))]
-            Push::Recorded { .. } => return,
-            Push::Done { .. } => return,
+            Push::Recorded { .. } | Push::Done { .. } => return,
             Push::Missed => {
                 for entry in self.keys.all() {
                     self.apply(&entry, |machine| machine.on_missed_pushes());

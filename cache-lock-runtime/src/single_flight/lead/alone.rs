@@ -1,22 +1,22 @@
-//! A repeatable flight whose server fails, so that its process computes alone.
+//! A repeatable flight that gets neither its value nor its lock in time, and so computes alone.
 //!
 //! The leader stays in its flight, so the waiting callers still share one computation. The value is
-//! not kept in place of a record, since the process would then miss an invalidation after the
-//! outage.
+//! not kept in place of a record, since the process would then miss an invalidation.
 
-use std::{future::pending, pin::pin, time::Duration};
+use std::{future::pending, pin::pin};
 
 use super::FlightCall;
 use crate::{
     engine::flights::{Leader, is_outage},
+    protocol::key_queue::Status,
     single_flight::{error::SingleFlightError, options::Failures},
-    types::{error::LockError, fence::FencingToken, waiter::Refusal},
-    util::{clock::Instant, log, throttle::Kind},
+    types::{
+        error::{BackendErrorKind, LockError},
+        fence::FencingToken,
+        waiter::Refusal,
+    },
+    util::{log, throttle::Kind},
 };
-
-/// How often a leader that waits for its lock checks whether its requests fail. A longer time
-/// delays its callers in an outage, and a shorter one wakes it more often.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<T, K, P> FlightCall<'_, T, K, P>
 where
@@ -24,15 +24,14 @@ where
     K: Copy,
 {
     /// Only the lock can provide a fencing token.
-    pub(super) fn may_compute_alone(&self) -> bool {
-        self.options.is_repeatable && !self.settings.fenced
+    pub(in crate::single_flight) fn may_compute_alone(&self) -> bool {
+        self.options.is_repeatable && !self.settings.fenced && !self.plan.local
     }
 
     /// Whether this call computes alone after `error`. An error that cannot pass, such as a wrong
     /// password, must not go unnoticed.
     pub(super) fn computes_alone_after(&self, error: &LockError) -> bool {
-        self.may_compute_alone()
-            && matches!(error, LockError::Backend { .. } if error.is_retryable())
+        self.may_compute_alone() && (error.is_retryable() || matches!(error, LockError::ShutDown))
     }
 
     pub(super) fn skips_the_server(&self) -> bool {
@@ -40,25 +39,26 @@ where
         self.may_compute_alone() && manager.flights.outages.affects(&manager.backend, &self.id.key)
     }
 
-    /// Returns the error of a failed request for the lock, which the key's queue would retry until
-    /// the timeout. It never returns for a call that needs the lock.
-    pub(super) async fn failed_request(&self) -> LockError {
-        if !self.may_compute_alone() {
-            return pending().await;
-        }
+    /// Returns the error of a refused request for the lock, which the key's queue would retry until
+    /// the timeout. On a full server, each miss would otherwise take that long. A request that is
+    /// merely late may belong to a burst on a healthy server.
+    ///
+    /// It never returns for a call that needs the lock.
+    pub(super) async fn refused_request(&self) -> LockError {
+        use BackendErrorKind::{Overloaded, Timeout};
 
-        let manager = self.manager;
-        let key = &self.id.key;
-        loop {
-            manager.driver.sleep_until(Instant::now() + CHECK_INTERVAL).await;
+        let (queues, key) = (&self.manager.queues, &self.id.key);
+        let is_refused = |status: Status| {
+            status.failure.is_some_and(|kind| !matches!(kind, Timeout | Overloaded))
+        };
 
-            if let Some(Refusal::Backend(error)) = manager.queues.reason_to_wait(key)
-                && error.is_transient()
-            {
-                let error = manager.backend.store.locate(key, error);
-                return LockError::backend(key, self.started.elapsed(), error);
-            }
+        if self.may_compute_alone()
+            && queues.observe(key, is_refused).await.is_some()
+            && let Some(Refusal::Backend(error)) = queues.reason_to_wait(key)
+        {
+            return self.backend_error(error);
         }
+        pending().await
     }
 
     /// Returns the outcome of a leader that has not computed, unless it computes alone instead.
@@ -108,12 +108,16 @@ where
     where
         P: Failures<E>,
     {
-        if !self.plan.local {
-            leader.begin_alone();
+        // A drain may have begun while this caller waited for the lead.
+        let is_refused = self.is_refused();
+        if is_refused && self.plan.local {
+            return Err(LockError::ShutDown.into());
         }
+        leader.begin();
 
-        // It lasts until the value is published, or a drain would refuse the waiting callers.
-        let _section = self.manager.sections.enter(&self.id.key);
+        // It lasts until the value is published, or a drain would refuse the waiting callers. A drain
+        // does not wait for the computations that begin during it, since they may never stop coming.
+        let _section = (!is_refused).then(|| self.manager.sections.enter(&self.id.key));
         let computed = self.compute_locally(pin!(compute(None))).await?;
         self.settle(leader, computed)
     }

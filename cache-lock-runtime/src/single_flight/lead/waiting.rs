@@ -2,18 +2,27 @@
 //!
 //! If each waiter took the lock only to read the value, the last of many would time out. So a waiter
 //! also reads without the lock: at each hint that the value may be there, and once shortly before
-//! its timeout. The first waiter that finds the value under the lock announces it to the others.
+//! its timeout. There are two hints, and neither costs a request: a response names another holder
+//! than the last one, or a waiter that has found the value under the lock announces it.
 
-use std::{future::poll_fn, ops::ControlFlow, pin::pin, sync::Arc, task::Poll};
+use std::{
+    future::{pending, poll_fn},
+    ops::ControlFlow,
+    pin::pin,
+    sync::Arc,
+    task::Poll,
+};
 
 use super::FlightCall;
 use crate::{
     api::guard::UnfencedGuard,
+    driver::race,
     engine::flights::Leader,
+    protocol::key_queue::Status,
     single_flight::{
         error::SingleFlightError,
         options::Failures,
-        record::{Lookup, ValueRecord},
+        record::{Found, Lookup, ValueRecord},
     },
     util::clock::Instant,
 };
@@ -21,7 +30,7 @@ use crate::{
 /// How a wait ends, unless the call fails or another leader publishes an outcome.
 pub(super) enum Waited<T> {
     Lock(UnfencedGuard),
-    FreshValue(T),
+    FreshValue(Found<T>),
 }
 
 impl<T, K, P> FlightCall<'_, T, K, P>
@@ -37,20 +46,23 @@ where
     where
         P: Failures<E>,
     {
-        let mut reading = pin!(leader.watched(self.read_at_hints(record)));
+        let mut reading = pin!(leader.watched(self.read_at_hints(record, leader)));
         let mut acquiring = pin!(self.acquire(leader));
         let mut is_reading = true;
 
         let acquired = poll_fn(|context| {
-            // The reads come first, so that they see the holder of the first response.
+            // This comes first, since the reads observe the queue that it joins.
+            if let Poll::Ready(acquired) = acquiring.as_mut().poll(context) {
+                return Poll::Ready(acquired.map_continue(Waited::Lock));
+            }
+
             if is_reading && let Poll::Ready(found) = reading.as_mut().poll(context) {
                 is_reading = false;
                 if let Some(value) = found {
                     return Poll::Ready(ControlFlow::Continue(Waited::FreshValue(value)));
                 }
             }
-
-            acquiring.as_mut().poll(context).map(|acquired| acquired.map_continue(Waited::Lock))
+            Poll::Pending
         })
         .await;
 
@@ -73,22 +85,43 @@ where
 
     /// Returns `None` once the last read has found no fresh value. A failed read decides nothing,
     /// since only the read under the lock permits a computation.
-    async fn read_at_hints(&self, record: &ValueRecord<T>) -> Option<T> {
-        let watch = self.manager.queues.value_hints.watch(&self.id.key);
+    async fn read_at_hints(
+        &self,
+        record: &ValueRecord<T>,
+        leader: &Leader<'_>,
+    ) -> Option<Found<T>> {
         // This is early enough for the value to reach the callers that wait behind this one.
         let last_read = self.deadline - self.settings.slack();
 
-        let mut hint = watch.next_hint();
+        let mut holder = None;
+        let mut announced = leader.next_announcement();
         while Instant::now() < last_read {
+            let hint = race(announced, self.change_of_holder(&mut holder));
             self.manager.driver.within(last_read, hint).await;
 
-            hint = watch.next_hint();
-            if let Ok(Lookup::Fresh(value)) = self.read(record).await {
-                return Some(value);
+            announced = leader.next_announcement();
+            if let Ok(Lookup::Fresh(found)) = self.read(record, None).await {
+                return Some(found);
             }
         }
 
         None
+    }
+
+    /// Waits until a response names another holder than `known`, and updates that.
+    async fn change_of_holder(&self, known: &mut Option<u64>) {
+        loop {
+            let last = *known;
+            let has_changed = |status: Status| status.holder != last;
+
+            *known = match self.manager.queues.observe(&self.id.key, has_changed).await {
+                Some(status) => status.holder,
+                None => pending().await,
+            };
+            if last.is_some() {
+                return;
+            }
+        }
     }
 
     /// Waits as for a release, after the value was read without the lock. The request for the lock
@@ -99,7 +132,8 @@ where
         }
 
         let give_up = self.manager.attempt_end(Instant::now(), self.settings.expire);
-        self.manager.driver.within(give_up, self.manager.queues.given_back(&self.id.key)).await;
+        let given_back = self.manager.queues.observe(&self.id.key, |status| !status.is_giving_back);
+        self.manager.driver.within(give_up, given_back).await;
     }
 
     /// Spares the other waiters their turns at the lock. If it fails, they still get those.

@@ -17,7 +17,7 @@ use crate::{
 };
 #[cfg(feature = "serde")]
 use crate::{
-    store::values::{StoredValue, ValueName, Values, Wanted},
+    store::values::{Read, StoredValue, ValueName, Values, Written},
     types::owner::OwnerToken,
 };
 
@@ -158,10 +158,10 @@ impl Values for MemoryStore {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
-        _: Wanted,
+        read: Read<'a>,
         _: Instant,
     ) -> Response<'a, Option<StoredValue>> {
-        self.respond(|| self.recorded(name))
+        self.respond(|| self.recorded(name, read))
     }
 
     fn record<'a>(
@@ -171,12 +171,12 @@ impl Values for MemoryStore {
         text: &'a str,
         lifetime: std::time::Duration,
         _: Instant,
-    ) -> Response<'a, bool> {
+    ) -> Response<'a, Written> {
         self.respond(|| self.record(name, token, text, lifetime))
     }
 
-    fn delete<'a>(&'a self, name: &'a ValueName, _: Instant) -> Response<'a, ()> {
-        self.respond(|| self.delete_value(name))
+    fn invalidate<'a>(&'a self, name: &'a ValueName, _: Instant) -> Response<'a, ()> {
+        self.respond(|| self.invalidate(name))
     }
 
     /// The waiters need no notification, since their turns take no time.

@@ -6,9 +6,9 @@ use std::{
     time::Duration,
 };
 
-use super::MemoryStore;
+use super::{MemoryStore, Records};
 use crate::{
-    store::values::{StoredValue, ValueName},
+    store::values::{Read, StoredValue, ValueName, Written},
     types::owner::OwnerToken,
     util::clock::Instant,
 };
@@ -20,13 +20,18 @@ pub(super) struct Values {
     by_name: HashMap<ValueName, (Instant, Arc<str>)>,
     /// The names, ordered by expiry.
     ends: BTreeSet<(Instant, ValueName)>,
+    /// The values that were invalidated while their locks were held.
+    notes: BTreeSet<ValueName>,
 }
 
 impl MemoryStore {
-    pub(crate) fn recorded(&self, name: &ValueName) -> Option<StoredValue> {
+    pub(crate) fn recorded(&self, name: &ValueName, read: Read<'_>) -> Option<StoredValue> {
         let now = Instant::now();
         let mut records = self.records.lock();
         records.values.remove_ended(now);
+        if matches!(read, Read::Locked(token) if records.is_holder(name, token, now)) {
+            records.values.notes.remove(name);
+        }
 
         let (ends, text) = records.values.by_name.get(name)?;
         Some(StoredValue { text: text.as_bytes().to_vec(), remaining: *ends - now })
@@ -38,20 +43,26 @@ impl MemoryStore {
         token: &OwnerToken,
         text: &str,
         lifetime: Duration,
-    ) -> bool {
+    ) -> Written {
         let now = Instant::now();
         let mut records = self.records.lock();
 
-        let Some(record) = records.by_key.get(&name.key) else { return false };
-        let is_held = record.token.as_ref() == Some(token) && now < record.ends;
-        if is_held {
+        if !records.is_holder(name, token, now) {
+            Written::LockLost
+        } else if records.values.notes.contains(name) {
+            Written::Invalidated
+        } else {
             records.values.insert(name, now + lifetime, text.into());
+            Written::Stored
         }
-        is_held
     }
 
-    pub(crate) fn delete_value(&self, name: &ValueName) {
-        self.records.lock().values.remove(name);
+    pub(crate) fn invalidate(&self, name: &ValueName) {
+        let Records { values, by_key, .. } = &mut *self.records.lock();
+
+        values.remove(name);
+        values.notes.insert(name.clone());
+        values.notes.retain(|name| by_key.contains_key(&name.key));
     }
 
     /// Returns the number of recorded values that have not been removed yet. For this project's
@@ -60,6 +71,13 @@ impl MemoryStore {
     #[must_use]
     pub fn results(&self) -> usize {
         self.records.lock().values.by_name.len()
+    }
+}
+
+impl Records {
+    fn is_holder(&self, name: &ValueName, token: &OwnerToken, now: Instant) -> bool {
+        let record = self.by_key.get(&name.key);
+        record.is_some_and(|record| record.token.as_ref() == Some(token) && now < record.ends)
     }
 }
 

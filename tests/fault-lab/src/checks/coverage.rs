@@ -10,6 +10,7 @@ use super::{
     delay::{delayed_until, has_finished},
     fleet::{remote_results, spanning_groups},
     hand_offs::{HAND_OFFS, judged_hand_offs},
+    invalidation::calls_after_invalidations,
     liveness::{LATENESS, shares, undisturbed_slow_runtimes},
     rule::Rule,
     safety::is_excused,
@@ -86,6 +87,7 @@ fn applies(rule: Rule, run: Run<'_>) -> bool {
         // In memory, `into_ticket` completes in its first poll.
         Rule::TicketLeft => !run.in_process,
         Rule::Starved => run.schedule.beside.is_some(),
+        Rule::InvalidatedValue => run.schedule.beside.is_none(),
         Rule::RecordOnStranger | Rule::FirstTryFailed => run.changes_topology,
         _ => true,
     }
@@ -144,6 +146,7 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
         Rule::SlowHandOvers => judged_hand_offs(history),
         Rule::SlowRuntimeStalled => undisturbed_slow_runtimes(history).count(),
         Rule::WrongValue => history.landed.len(),
+        Rule::InvalidatedValue => calls_after_invalidations(history).count(),
         Rule::ItemMishandled => history.combined.len(),
         Rule::ItemRanTwice => spanning_groups(history),
         Rule::RefusedItemRan => {

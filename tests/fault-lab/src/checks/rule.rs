@@ -33,6 +33,7 @@ pub(crate) enum Rule {
     SlowHandOvers,
     SlowRuntimeStalled,
     WrongValue,
+    InvalidatedValue,
     ItemMishandled,
     ItemRanTwice,
     RefusedItemRan,
@@ -47,7 +48,7 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 27] = [
+    pub(crate) const ALL: [Self; 28] = [
         Self::Overlap,
         Self::EscapedBodyRan,
         Self::KeptLockTaken,
@@ -64,6 +65,7 @@ impl Rule {
         Self::SlowHandOvers,
         Self::SlowRuntimeStalled,
         Self::WrongValue,
+        Self::InvalidatedValue,
         Self::ItemMishandled,
         Self::ItemRanTwice,
         Self::RefusedItemRan,
@@ -95,6 +97,7 @@ impl Rule {
             Self::SlowHandOvers => "released locks go to waiters at once",
             Self::SlowRuntimeStalled => "a slow runtime makes progress",
             Self::WrongValue => "flights return kept values",
+            Self::InvalidatedValue => "no flight returns an invalidated value",
             Self::ItemMishandled => "combined calls get their own results",
             Self::ItemRanTwice => "no fleet item runs twice",
             Self::RefusedItemRan => "no refused fleet item runs",

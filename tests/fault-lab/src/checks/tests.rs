@@ -386,6 +386,24 @@ fn late_grant_is_a_late_return_too() {
 }
 
 #[test]
+fn invalidated_value_is_found() {
+    let key = Key { group: Group::Flight, number: 1 };
+    let value = Value { key, process: 0, incarnation: 0, section: 7, computed: 5, ttl: 100 };
+    let rules_of = |called, invalidated| {
+        let mut history = history(vec![]);
+        history.computed.insert(Value { computed: 0, ttl: 0, ..value });
+        history.landed = vec![Landed { process: 1, key, called, value }];
+        history.invalidations =
+            vec![crate::wire::Invalidation { key, called: invalidated, returned: 10 }];
+        rules(&history)
+    };
+
+    assert_eq!(rules_of(11, 6), [Rule::InvalidatedValue]);
+    assert_eq!(rules_of(9, 6), [], "the call began before the invalidation returned");
+    assert_eq!(rules_of(11, 4), [], "the computation may have begun after it");
+}
+
+#[test]
 fn values_that_no_flight_may_return_are_found() {
     let key = Key { group: Group::Flight, number: 1 };
     let value = Value { key, process: 0, incarnation: 0, section: 7, computed: 5, ttl: 10 };

@@ -22,7 +22,7 @@ use crate::{
     clock::{self, nanos},
     key::{Group, Key, PAIRED},
     link::Running,
-    wire::{Assignment, Begun, Kind, Report, Value},
+    wire::{Assignment, Begun, Invalidation, Kind, Report, Value},
 };
 
 /// How long the value of a flight is recorded.
@@ -142,6 +142,9 @@ impl Caller {
         let called = clock::now();
 
         let held = match plan.kind {
+            Kind::Flight if random.random_bool(0.2) => {
+                return self.invalidate(key, options, plan).await;
+            }
             Kind::Flight => return self.fly(key, options, plan).await,
             Kind::Combined => return self.combine(options, plan, random).await,
             Kind::Fleet => return self.call_fleet(options, plan, random).await,
@@ -338,6 +341,16 @@ impl Caller {
                 }
             }
             Err(error) => self.refused(plan, called, bound(called, plan), &error),
+        }
+    }
+
+    async fn invalidate(&self, key: LockKey, lock: LockOptions, plan: Plan) {
+        let called = clock::now();
+        let flight = SingleFlight::new().lock(lock).record(TTL);
+
+        if self.locks.invalidate(key, &flight).await.is_ok() {
+            let invalidation = Invalidation { key: plan.key, called, returned: clock::now() };
+            self.link.send(&Report::Invalidated(invalidation));
         }
     }
 

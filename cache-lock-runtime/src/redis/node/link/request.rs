@@ -129,11 +129,6 @@ impl Request {
         matches!(self, Self::Acquire(..))
     }
 
-    /// Whether its reply may begin a section.
-    pub(super) fn may_take_lock(&self) -> bool {
-        self.is_acquisition() || matches!(self, Self::Call(pending) if pending.call.is_adoption)
-    }
-
     /// The key that decides which node of a cluster gets it.
     pub(super) fn routing_key(&self) -> Option<&str> {
         match self {

@@ -10,9 +10,7 @@ use crate::{
 
 /// The records lie in the lock's slot, and end in `:result`, as no lock's key may.
 fn record(fleet: &Fleet, name: &str, kind: &str) -> String {
-    let result = fleet.key.result_key().to_string();
-    let (start, end) = result.rsplit_once(':').unwrap_or_default();
-    format!("{start}:{name}.{kind}:{end}")
+    fleet.key.result_key_with(format_args!("{name}.{kind}"))
 }
 
 fn pointer(fleet: &Fleet) -> String {

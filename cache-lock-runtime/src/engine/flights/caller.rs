@@ -1,0 +1,233 @@
+//! A caller of a flight, which waits for the outcome or leads.
+
+use std::{
+    future::poll_fn,
+    mem,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use tokio::sync::futures::Notified;
+
+use super::{
+    Flights,
+    flight::{Audience, CallNumber, Flight, FlightOutcome, SharedValue, Stage},
+};
+use crate::{
+    driver::Driver,
+    types::error::{BackendErrorKind, LockError},
+    util::{catch_panic::catch_panic, clock::Instant},
+};
+
+/// The result of a caller's wait.
+pub(crate) enum Position<'a> {
+    /// The caller computes.
+    Lead(Leader<'a>),
+    /// Another caller has ended the flight. It has no outcome for a caller outside its [`Audience`].
+    Published(Option<FlightOutcome>),
+    /// The wait has timed out. Has an error if the server was the cause.
+    Late(Option<LockError>),
+    /// The manager was shut down.
+    ShutDown,
+}
+
+/// A caller of a flight, from the call to the outcome.
+pub(crate) struct Caller<'a> {
+    pub(super) flights: &'a Flights,
+    pub(super) flight: Arc<Flight>,
+    pub(super) number: CallNumber,
+}
+
+impl Caller<'_> {
+    /// Waits for the outcome, or for the lead, until `deadline`.
+    pub(crate) async fn turn<'a>(
+        &'a self,
+        driver: &'a Arc<Driver>,
+        deadline: Instant,
+        ends_at_shutdown: bool,
+    ) -> Position<'a> {
+        let flight = &*self.flight;
+        loop {
+            // Registers for notifications before checking the state, so that no change is missed.
+            let mut changed = pin!(flight.changed.notified());
+            let mut closing = pin!(self.flights.closing());
+            let lead_freed = pin!(Some(flight.lead_freed.notified()));
+            let mut lead_freed = LeadFreed::enable(lead_freed);
+
+            match &mut *flight.stage.lock() {
+                Stage::Published(outcome, audience) => {
+                    let is_included = audience.includes(self.number);
+                    return Position::Published(is_included.then(|| outcome.clone()));
+                }
+                _ if ends_at_shutdown && self.flights.is_closed() => return Position::ShutDown,
+                // A caller past its deadline still takes the lead. Otherwise a call with a `timeout`
+                // of zero could never compute.
+                vacant @ Stage::Vacant { .. } => {
+                    *vacant = Stage::Led;
+                    return Position::Lead(Leader { caller: self, driver });
+                }
+                Stage::Led => {}
+            }
+
+            if Instant::now() >= deadline {
+                return Position::Late(flight.trouble.lock().clone());
+            }
+
+            let any = poll_fn(|context| {
+                let is_ready = lead_freed.poll(context).is_ready()
+                    || changed.as_mut().poll(context).is_ready()
+                    || closing.as_mut().poll(context).is_ready();
+                if is_ready { Poll::Ready(()) } else { Poll::Pending }
+            });
+            driver.within(deadline, any).await;
+        }
+    }
+}
+
+/// Waits for the lead to become free. If tokio's `Notified` is dropped once notified, it wakes the
+/// next waiter. This wrapper catches a panic of that waker, which would otherwise hit this caller.
+struct LeadFreed<'a, 'b>(Pin<&'a mut Option<Notified<'b>>>);
+
+impl<'a, 'b> LeadFreed<'a, 'b> {
+    fn enable(mut notified: Pin<&'a mut Option<Notified<'b>>>) -> Self {
+        if let Some(notified) = notified.as_mut().as_pin_mut() {
+            notified.enable();
+        }
+        Self(notified)
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.0.as_mut().as_pin_mut().map_or(Poll::Ready(()), |notified| notified.poll(context))
+    }
+}
+
+impl Drop for LeadFreed<'_, '_> {
+    fn drop(&mut self) {
+        catch_panic(|| self.0.set(None));
+    }
+}
+
+impl Drop for Caller<'_> {
+    fn drop(&mut self) {
+        let mut table = self.flights.table.lock();
+        let Some(entry) = table.entry(&self.flight) else { return };
+
+        entry.callers -= 1;
+        if entry.callers == 0 && entry.kept.is_none() {
+            table.remove(&self.flight);
+        }
+    }
+}
+
+/// The right to compute a flight's value. If it is dropped before the flight has an outcome,
+/// another caller takes the lead.
+pub(crate) struct Leader<'a> {
+    pub(super) caller: &'a Caller<'a>,
+    pub(super) driver: &'a Arc<Driver>,
+}
+
+impl Leader<'_> {
+    /// Records that the computation begins, so a timeout is no longer blamed on the server.
+    pub(crate) fn begin(&self) {
+        *self.caller.flight.trouble.lock() = None;
+    }
+
+    /// Records why the lock was not acquired. Contention and `Stalled` only clear the earlier
+    /// reason: a waiter reports contention anyway, and `Stalled` concerns this leader alone, which
+    /// was polled too late.
+    pub(crate) fn trouble(&self, error: &LockError) {
+        let is_stalled = match error {
+            LockError::Backend { source, .. } => source.kind() == BackendErrorKind::Stalled,
+            _ => false,
+        };
+        let concerns_all = !is_stalled && !error.is_contended();
+
+        *self.caller.flight.trouble.lock() = concerns_all.then(|| error.clone());
+    }
+
+    /// Waits until [another leader](super::watchdog) has published a value. An error does not end
+    /// the wait, since this caller may not share it, and must then compute.
+    pub(crate) async fn value_of_another(&self) {
+        loop {
+            let changed = self.caller.flight.changed.notified();
+            if matches!(self.outcome(), Some(Ok(_))) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// The outcome for this caller, if [another leader](super::watchdog) has published one.
+    pub(crate) fn outcome(&self) -> Option<FlightOutcome> {
+        match &*self.caller.flight.stage.lock() {
+            Stage::Published(outcome, audience) if audience.includes(self.caller.number) => {
+                Some(outcome.clone())
+            }
+            _ => None,
+        }
+    }
+
+    /// Completes when another process next announces that the value is recorded.
+    #[cfg(feature = "serde")]
+    pub(crate) fn next_announcement(&self) -> impl Future<Output = ()> {
+        self.caller.flight.announced.notified()
+    }
+
+    pub(crate) fn publish_value<T: Clone + Send + Sync + 'static>(
+        self,
+        value: T,
+        audience: Audience,
+    ) -> T {
+        // Without another caller, the value is neither boxed nor cloned.
+        if !matches!(audience, Audience::KeptFor(_)) && self.leave_if_alone() {
+            mem::forget(self);
+            return value;
+        }
+
+        let value = Arc::new(value);
+        self.publish(&Ok(Arc::clone(&value) as SharedValue), audience);
+        T::clone(&value)
+    }
+
+    pub(crate) fn publish_error(self, error: SharedValue) {
+        self.publish(&Err(error), Audience::Joined);
+    }
+
+    fn leave_if_alone(&self) -> bool {
+        let Caller { flights, flight, .. } = self.caller;
+        let mut table = flights.table.lock();
+
+        let is_alone = table.entry(flight).is_some_and(|it| it.callers == 1 && it.kept.is_none());
+        if is_alone {
+            table.remove(flight);
+        }
+        is_alone
+    }
+
+    fn publish(self, outcome: &FlightOutcome, audience: Audience) {
+        let Caller { flights, flight, number } = self.caller;
+        let mut table = flights.table.lock();
+        let mut stage = flight.stage.lock();
+
+        // Another leader was first. Its outcome stays, and so does the time for which it is kept.
+        if matches!(*stage, Stage::Published(..)) {
+            return;
+        }
+
+        *stage = Stage::Published(outcome.clone(), audience);
+        match audience {
+            Audience::KeptFor(time) => table.keep(flight, (Instant::now() + time, *number)),
+            Audience::Joined | Audience::CallsUpTo(_) => table.remove(flight),
+        }
+        drop((stage, table));
+
+        flight.changed.notify();
+    }
+}
+
+impl Drop for Leader<'_> {
+    fn drop(&mut self) {
+        self.caller.flight.free_lead(self.driver);
+    }
+}
