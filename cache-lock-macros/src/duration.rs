@@ -18,6 +18,12 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
     if !matches!(trimmed, "" | "0") && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(without_unit(name, trimmed, &format!("{text:?} has no unit")));
     }
+    if let Some(plain) = from_iso_8601(text).filter(|plain| parse(name, plain).is_ok()) {
+        return Err(format!(
+            "{text:?} is in the form of ISO 8601; write {}",
+            accepted(name, &plain)?
+        ));
+    }
     if has_split_number(text) {
         return Err(format!(
             "{text:?} has a number without a unit; give each number one, as in \"2m 30s\", and put no space inside a number"
@@ -43,6 +49,15 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
         Err(humantime::DurationError::NumberOverflow) => Err(too_long(name)),
         Err(_) => Err(unreadable(text)),
     }
+}
+
+/// Turns `PT1H30M`, as Java's libraries write it, into `1h30m`. Before the `T`, an `M` means months.
+fn from_iso_8601(text: &str) -> Option<String> {
+    let text = text.trim().to_lowercase();
+    let rest = text.strip_prefix('p').filter(|rest| rest.contains(|c: char| c.is_ascii_digit()))?;
+    let (date, time) = rest.split_once('t').unwrap_or((rest, ""));
+
+    (!date.contains('m')).then(|| format!("{date}{time}"))
 }
 
 /// humantime skips the space in `2 30s`, and reads 230 s.
@@ -179,6 +194,8 @@ mod tests {
             ("1 .5s", "without a unit"),
             ("5M", "minutes or months"),
             ("1h 5M", "minutes or months"),
+            ("PT10M", "write `timeout = \"10m\"`"),
+            ("P1DT1.5S", "write `timeout = \"1d1.5s\"`"),
             ("2us", "whole number"),
         ] {
             assert!(parse("timeout", text).expect_err(text).contains(why), "{text}");

@@ -19,6 +19,6 @@ pub(super) fn explanation(key: &str, namespace: &Namespace) -> Option<String> {
 }
 
 /// Quotes a word for a shell.
-pub(super) fn quoted(word: &str) -> String {
+fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }

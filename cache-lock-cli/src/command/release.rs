@@ -77,13 +77,9 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
         return Ok(unchanged(server, options, "was not released"));
     }
 
-    // Unlike a lock, data seldom has an expiry.
+    // The library would refuse it too, but only after the prompt.
     if lease.holder.is_none() && lease.remaining_ms.is_none() {
-        let warning = format!(
-            "the key holds a value without an expiry that cache-lock has not written, so it is probably data; check the key and --namespace. If it is the leftover lock of another library, connect `redis-cli` to the same server and database, or to each server of a quorum, and run `DEL {}`",
-            mistyped::quoted(locks.namespace().qualify(&key).as_str())
-        );
-        Warning::Logged(warning).report(server.json);
+        Warning::Logged(locks.namespace().why_not_released(&key)).report(server.json);
         return Ok(unchanged(server, options, "was not released"));
     }
 

@@ -10,6 +10,7 @@ mod ends;
 mod exclusion;
 mod failover;
 mod family;
+mod flock;
 mod hold_at_least;
 mod killed;
 mod lost;

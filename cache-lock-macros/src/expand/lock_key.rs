@@ -53,9 +53,10 @@ impl Expansion<'_> {
             None => quote_spanned!(span=> #private::whole_keys(__values)),
         };
 
-        // Unlike a `let`, a `match` keeps the temporaries of the expression alive.
+        // Unlike a `let`, a `match` keeps the temporaries of the expression alive. It takes a struct
+        // literal only in parentheses.
         quote_spanned! {span=>
-            match #keys {
+            match (#keys) {
                 __values => {
                     #check
                     #collected

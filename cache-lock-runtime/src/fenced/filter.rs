@@ -40,30 +40,6 @@ fn is_literal(condition: &Bson) -> bool {
     }
 }
 
-/// The fields of a filter that has only equalities, apart from any conditions on `ignored`.
-pub(super) fn equal_fields<'f>(filter: &'f Document, ignored: &str) -> Option<Vec<&'f str>> {
-    let mut fields = Vec::new();
-
-    for (name, condition) in filter {
-        match (name.as_str(), condition) {
-            ("$and", Bson::Array(parts)) => {
-                for part in parts {
-                    fields.extend(equal_fields(part.as_document()?, ignored)?);
-                }
-            }
-            (name, _) if name == "$comment" || name == ignored => {}
-            (name, _) if name.starts_with('$') || required_value(condition).is_none() => {
-                return None;
-            }
-            (name, _) => fields.push(name),
-        }
-    }
-
-    fields.sort_unstable();
-    fields.dedup();
-    Some(fields)
-}
-
 /// Whether a filter names a field or an operator at any depth, also as a path in `$expr`.
 pub(super) fn mentions(filter: &Document, name: &str) -> bool {
     filter.iter().any(|(key, value)| key == name || value_mentions(value, name))

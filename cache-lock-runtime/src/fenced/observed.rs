@@ -1,38 +1,56 @@
 //! What happens in a transaction's body, even if the body hides an error in another type.
 
-use std::{cell::Cell, fmt::Display};
+use std::{cell::RefCell, fmt::Display};
 
 use mongodb::error::{Error, TRANSIENT_TRANSACTION_ERROR};
+
+use crate::{
+    api::guard::LockGuard,
+    types::{fence::FencingToken, key::LockKey},
+};
 
 /// The driver puts this text in place of a standalone server's refusal of a transaction.
 const STANDALONE: &str = "does not support retryable writes";
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(super) struct Observed {
     pub(super) has_transient_error: bool,
-    pub(super) has_fenced_write: bool,
     pub(super) is_standalone: bool,
+    /// The lock of the last fenced write that has failed.
+    pub(super) failed_under: Option<LockKey>,
+    /// The locks under which a fenced write has found its document.
+    matched_under: Vec<(LockKey, FencingToken)>,
+}
+
+impl Observed {
+    pub(super) fn has_match(&self, lock: &LockGuard) -> bool {
+        self.matched_under.iter().any(|(key, token)| key == lock.key() && *token == lock.token())
+    }
 }
 
 tokio::task_local! {
-    static OBSERVED: Cell<Observed>;
+    static OBSERVED: RefCell<Observed>;
 }
 
 /// Runs a body, and also returns what was noted meanwhile.
 pub(super) async fn watch<F: Future>(body: F) -> (F::Output, Observed) {
     let watched = async {
         let output = body.await;
-        (output, OBSERVED.with(Cell::get))
+        (output, OBSERVED.with(RefCell::take))
     };
-    OBSERVED.scope(Cell::default(), watched).await
+    OBSERVED.scope(RefCell::default(), watched).await
 }
 
 pub(super) fn is_in_body() -> bool {
     OBSERVED.try_with(|_| ()).is_ok()
 }
 
-pub(super) fn note_fenced_write() {
-    update(|observed| observed.has_fenced_write = true);
+pub(super) fn note_match(lock: &LockGuard) {
+    update(|observed| observed.matched_under.push((lock.key().clone(), lock.token())));
+}
+
+pub(super) fn note_failure(lock: &LockGuard) {
+    update(|observed| observed.failed_under = Some(lock.key().clone()));
 }
 
 /// Notes the error of a fenced write, before the body can convert it.
@@ -61,9 +79,5 @@ pub(super) fn is_standalone(error: &Error) -> bool {
 
 fn update(change: impl FnOnce(&mut Observed)) {
     // It fails outside a transaction's body.
-    let _ = OBSERVED.try_with(|cell| {
-        let mut observed = cell.get();
-        change(&mut observed);
-        cell.set(observed);
-    });
+    let _ = OBSERVED.try_with(|observed| change(&mut observed.borrow_mut()));
 }

@@ -12,11 +12,23 @@ use super::{filter, path};
 
 const SHARD_KEY_NOT_FOUND: i32 = 61;
 
-/// The fields that the user has named, if any.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ShardKey<'a>(pub(super) &'a [&'a str]);
+/// The fields whose equalities all requests keep.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ShardKey<'a> {
+    fields: &'a [&'a str],
+    /// A unique key that lists `_id`. Its other fields keep a request from another owner's document.
+    beside_id: &'a [&'a str],
+}
 
-impl ShardKey<'_> {
+impl<'a> ShardKey<'a> {
+    pub(super) fn new(fields: &'a [&'a str], unique_key: &'a [&'a str]) -> Self {
+        Self { fields, beside_id: if unique_key.contains(&"_id") { unique_key } else { &[] } }
+    }
+
+    fn fields(self) -> impl Iterator<Item = &'a str> {
+        self.fields.iter().chain(self.beside_id).copied()
+    }
+
     /// Keeps only a filter's equalities on a unique key and the shard key, if it requires a value for
     /// each field of that key.
     pub(super) fn identity_in(self, filter: &Document, key: &[&str]) -> Option<Document> {
@@ -29,7 +41,7 @@ impl ShardKey<'_> {
             identity.insert(field, filter::equal_to(filter::required(filter, field)?));
         }
 
-        for &field in self.0 {
+        for field in self.fields() {
             if let Some(value) = filter::required(filter, field) {
                 identity.insert(field, filter::equal_to(value));
             }
@@ -42,7 +54,7 @@ impl ShardKey<'_> {
     pub(super) fn identity_of(self, document: &Document) -> Document {
         let mut identity = Document::new();
 
-        for &field in ["_id"].iter().chain(self.0) {
+        for field in ["_id"].into_iter().chain(self.fields()) {
             // No real shard key leads through an array, and a null might not match there.
             if !path::crosses_array(document, field) {
                 let value = path::value_at(document, field).unwrap_or(&Bson::Null);
@@ -54,7 +66,7 @@ impl ShardKey<'_> {
     }
 
     pub(super) fn projection(self) -> Document {
-        let fields = ["_id"].iter().chain(self.0);
+        let fields = ["_id"].into_iter().chain(self.fields());
         fields.map(|field| (path::root(field).to_owned(), Bson::Int32(1))).collect()
     }
 }

@@ -15,7 +15,7 @@ use mongodb::{
 pub use self::abort::Abort;
 use self::{abort::Cause, attempts::Attempts, cleanup::SessionGuard};
 use super::observed::{self, Observed};
-use crate::api::guard::LockGuard;
+use crate::{api::guard::LockGuard, util::clock::Instant};
 
 impl LockGuard {
     /// Runs `body` in a MongoDB transaction, and commits it with the write concern `majority`.
@@ -52,8 +52,8 @@ impl LockGuard {
     /// The body's error, which aborts the transaction; see [`Abort`]. Any error of the driver is
     /// converted to `E`. If a commit fails, the transaction may have taken effect.
     ///
-    /// A transaction without a fenced write is not committed once the lock is known to be lost. The
-    /// call then fails with `NoSuchTransaction`.
+    /// Once the lock is known to be lost, a transaction is committed only if a fenced write under this
+    /// guard has found or inserted its document. Otherwise the call fails with `NoSuchTransaction`.
     ///
     /// Any failed operation aborts the transaction, even if the body ignores its error, such as a
     /// duplicate key. After five such attempts in a row, the call fails with `NoSuchTransaction`.
@@ -121,8 +121,8 @@ async fn end_attempt<T, E>(
         Err(_) if observed.is_standalone => Err(explained::standalone()),
         // Nothing else would stop this commit after a newer holder's. The body may have committed.
         Ok(_)
-            if !observed.has_fenced_write
-                && lock.is_lost()
+            if !observed.has_match(lock)
+                && !lock.lease().is_valid(Instant::now())
                 && super::write_lock::is_open(session).await? =>
         {
             Err(explained::lost_without_fence(lock))
@@ -134,7 +134,8 @@ async fn end_attempt<T, E>(
         Err(Abort(Cause::Transient(error))) => {
             attempts.after_transient_error(&error);
             if attempts.is_lasting_conflict(&error) {
-                explained::warn_of_lasting_conflict(lock);
+                let blocked = observed.failed_under.as_ref().unwrap_or(lock.key());
+                explained::warn_of_lasting_conflict(lock, blocked);
             }
             Err(error)
         }

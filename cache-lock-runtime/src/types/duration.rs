@@ -7,6 +7,9 @@ use std::time::Duration;
 /// # Errors
 /// What is wrong with the text, and an example.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    if let Some(plain) = from_iso_8601(text).filter(|plain| parse_duration(plain).is_ok()) {
+        return Err(format!("{text:?} is in the form of ISO 8601; write {plain:?}"));
+    }
     if has_split_number(text) {
         return Err(format!(
             "{text:?} has a number without a unit; give each number one, as in \"2m 30s\", and put no space inside a number"
@@ -24,6 +27,15 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(&normalized).map_err(|error| {
         format!("{text:?} is not a duration such as \"10s\" or \"250ms\": {error}")
     })
+}
+
+/// Turns `PT1H30M`, as Java's libraries write it, into `1h30m`. Before the `T`, an `M` means months.
+fn from_iso_8601(text: &str) -> Option<String> {
+    let text = text.trim().to_lowercase();
+    let rest = text.strip_prefix('p').filter(|rest| rest.contains(|c: char| c.is_ascii_digit()))?;
+    let (date, time) = rest.split_once('t').unwrap_or((rest, ""));
+
+    (!date.contains('m')).then(|| format!("{date}{time}"))
 }
 
 /// humantime skips the space in `2 30s`, and reads 230 s.

@@ -82,6 +82,22 @@ impl Namespace {
         KeyBuilder::new(&self.0).text(key.as_str()).finish()
     }
 
+    /// Why a key with a foreign value and no expiry is not released. Unlike a lock, data seldom has
+    /// an expiry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn why_not_released(&self, key: &LockKey) -> String {
+        // Inside single quotes, redis-cli knows only this escape.
+        let name = self.qualify(key).as_str().replace('\'', "\\'");
+
+        format!(
+            "the key holds a value without an expiry that cache-lock has not written, so it is \
+             probably data; check the key and its namespace. If it is the leftover lock of another \
+             library, connect `redis-cli` to the same server and database, or to each server of a \
+             quorum, and run `DEL '{name}'`"
+        )
+    }
+
     /// A name in the store, in the form that the user's calls and `cache-lock show` take.
     #[cfg(feature = "redis")]
     pub(crate) fn shown(&self, name: &LockKey) -> LockKey {

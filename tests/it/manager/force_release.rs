@@ -169,3 +169,19 @@ async fn revoked_permit_counts_once_after_a_hand_over(store: TestStore) {
 
     assert_eq!(locks.stats().lost, 1);
 }
+
+#[tokio::test]
+async fn data_without_an_expiry_is_not_deleted() {
+    let server = RedisServer::start();
+    let locks =
+        LockManager::builder().namespace("shop").connect(&server.url()).await.expect("it runs");
+    server.cli(&["SET", "shop:stock:7", "250"]);
+
+    let error = locks.force_release("stock:7").await.expect_err("it is data");
+    assert!(error.to_string().contains("`DEL 'shop:stock:7'`") && !error.is_retryable(), "{error}");
+    assert_eq!(server.cli(&["GET", "shop:stock:7"]), "250");
+
+    // With an expiry, it is the lock of another library.
+    server.cli(&["EXPIRE", "shop:stock:7", "3600"]);
+    assert!(locks.force_release("stock:7").await.expect("no failure").is_some());
+}

@@ -255,3 +255,45 @@ async fn ticket_of_a_key_that_ends_in_whitespace_is_adopted() {
         assert_eq!(adopted.key().as_str(), key);
     }
 }
+
+#[tokio::test]
+async fn set_whose_prefixes_differ_in_their_holds_is_refused() {
+    let minute = LockOptions::new().hold_at_least(Duration::from_secs(60));
+    let builder = LockManager::builder().options_for("payout", minute).options_for("tax", minute);
+    let locks = builder.in_memory(MemoryStore::new()).expect("it is valid");
+
+    for other in ["account:1", "wallet:1"] {
+        let keys = ["payout:1", other];
+        let error = locks.acquire_all(keys, &LockOptions::new()).await.expect_err(other);
+        assert!(
+            matches!(error, LockError::InvalidOption { option: "hold_at_least", .. }),
+            "{error}"
+        );
+
+        let own = LockOptions::new().hold_at_least(Duration::ZERO);
+        drop(locks.acquire_all(keys, &own).await.expect("the call sets its own"));
+    }
+
+    drop(locks.acquire_all(["payout:1", "tax:1"], &LockOptions::new()).await.expect("they agree"));
+    assert!(locks.try_lock("tax:1").await.expect("no failure").is_none());
+}
+
+#[tokio::test]
+async fn rejected_password_that_ends_in_white_space_is_explained() {
+    let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
+    let url = |login: &str| format!("redis://{login}127.0.0.1:{}", server.port());
+    let provider =
+        || async { Ok::<_, std::io::Error>(cache_lock::Credentials::new("app", "word\n")) };
+
+    for error in [
+        LockManager::connect(&url("app:word%0A@")).await,
+        LockManager::connect(&url("app:word%0D%0A@")).await,
+        LockManager::builder().credentials(provider).connect(&url("")).await,
+    ] {
+        let error = error.expect_err("it is wrong").to_string();
+        assert!(error.contains("ends in white space") && !error.contains("%25"), "{error}");
+    }
+
+    let error = LockManager::connect(&url("app:wrong@")).await.expect_err("it is wrong");
+    assert!(!error.to_string().contains("white space"), "{error}");
+}

@@ -125,9 +125,10 @@ async fn eviction_is_reported_once() {
     let log = Log::record();
     let server = cache().start();
 
-    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    let allowing = LockManager::builder().allow_eviction(true);
+    let locks = allowing.connect(&server.url()).await.expect("it runs");
     let [warning] = &warnings(&log, "eviction")[..] else { panic!("there is one warning") };
-    for victim in ["`hold_at_least`", "tickets", "recorded values"] {
+    for victim in ["held locks", "recorded values"] {
         assert!(warning.message().contains(victim), "{}", warning.message());
     }
 

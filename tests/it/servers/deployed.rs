@@ -204,11 +204,17 @@ async fn eviction_is_reported_behind_each_proxy() {
     for url in [haproxy.url.clone(), format!("{}?sharded=true", twemproxy.url)] {
         let before = warnings();
 
-        let locks = LockManager::connect(&url).await.expect("the servers run");
+        let allowing = LockManager::builder().allow_eviction(true);
+        let locks = allowing.connect(&url).await.expect("the servers run");
         drop(locks.lock("room").await.expect("the lock is free"));
         locks.shutdown().await;
-
         assert_eq!(warnings(), before + 1);
+
+        let lazy = LockManager::builder().connect_lazy(&url).expect("it is valid");
+        for _ in 0..2 {
+            let error = lazy.lock("room").await.expect_err("it is refused");
+            assert!(error.to_string().contains("volatile-lru"), "{error}");
+        }
     }
 }
 

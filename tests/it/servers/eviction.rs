@@ -1,9 +1,9 @@
-//! `connect` refuses a server that evicts held locks.
+//! A manager refuses a server that evicts.
 
 use cache_lock::{BackendErrorKind, LockError, LockManager};
 use test_support::{Cluster, Data, RedisServer, quorum_url};
 
-use crate::common::store::release;
+use crate::common::store::{PATIENT, guarded, release};
 
 fn set_policy(server: &RedisServer, policy: &str) {
     server.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
@@ -20,7 +20,7 @@ async fn refusal(url: &str) -> String {
     for locks in [
         LockManager::builder().allow_eviction(true).connect(url).await,
         LockManager::connect(&format!("{url}{separator}allow_eviction=true")).await,
-        LockManager::builder().connect_lazy(url),
+        LockManager::builder().allow_eviction(true).connect_lazy(url),
     ] {
         release(locks.expect("it is allowed").lock("job").await.expect("it is free")).await;
     }
@@ -32,12 +32,26 @@ async fn refusal(url: &str) -> String {
 async fn policy_that_evicts_held_locks_is_refused() {
     let server = RedisServer::start();
 
-    for policy in
-        ["allkeys-lfu", "volatile-lfu", "allkeys-random", "volatile-random", "volatile-ttl"]
-    {
+    for policy in [
+        "allkeys-lru",
+        "volatile-lru",
+        "allkeys-lfu",
+        "volatile-lfu",
+        "allkeys-random",
+        "volatile-random",
+        "volatile-ttl",
+    ] {
         set_policy(&server, policy);
         let error = refusal(&server.url()).await;
-        assert!(error.contains(policy) && error.contains("`allow_eviction(true)`"), "{error}");
+        for text in
+            [policy, "`.allow_eviction(true)`", "never fills", "recorded work can run again"]
+        {
+            assert!(error.contains(text), "{error}");
+        }
+
+        let command = error.split('`').find(|part| part.starts_with("CONFIG")).expect("a remedy");
+        server.cli(&Vec::from_iter(command.split(' ')));
+        LockManager::connect(&server.url()).await.expect("it is corrected");
     }
 
     for value in ["false", "yes"] {
@@ -47,17 +61,52 @@ async fn policy_that_evicts_held_locks_is_refused() {
 }
 
 #[tokio::test]
-async fn other_policies_and_unlimited_memory_are_accepted() {
+async fn unlimited_memory_is_accepted() {
     let server = RedisServer::start();
-
-    for policy in ["noeviction", "allkeys-lru", "volatile-lru"] {
-        set_policy(&server, policy);
-        LockManager::connect(&server.url()).await.expect(policy);
-    }
 
     set_policy(&server, "allkeys-lfu");
     server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
     LockManager::connect(&server.url()).await.expect("it never evicts");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lazy_manager_is_refused_until_the_server_is_corrected() {
+    let server = RedisServer::start();
+    let cluster = Cluster::start();
+    let quorum = [(); 3].map(|()| RedisServer::start());
+
+    for (url, servers) in [
+        (server.url(), vec![&server]),
+        (cluster.url(), Vec::from_iter(cluster.primaries())),
+        (quorum_url(quorum.iter().map(RedisServer::port), "0"), Vec::from_iter(&quorum)),
+    ] {
+        let set_policies = |policy| servers.iter().for_each(|server| set_policy(server, policy));
+        set_policies("volatile-lru");
+        let locks = LockManager::builder().connect_lazy(&url).expect("it is valid");
+
+        for _ in 0..3 {
+            for error in [locks.lock("job").await.err(), locks.ping().await.err()] {
+                let error = error.expect("it is refused");
+                assert!(error.to_string().contains("`maxmemory-policy volatile-lru`"), "{error}");
+                assert!(!error.is_retryable(), "{error}");
+            }
+        }
+
+        set_policies("noeviction");
+        guarded(async {
+            while locks.lock("job").await.is_err() {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+
+        // A later change only warns, also on a new connection.
+        set_policies("volatile-lru");
+        for server in &servers {
+            server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
+        }
+        release(locks.acquire("job", &PATIENT).await.expect("it reconnects")).await;
+    }
 }
 
 #[tokio::test]

@@ -1,12 +1,16 @@
 //! The command line of `cache-lock exec`.
 
-use std::{ffi::OsString, time::Duration};
+use std::{env, ffi::OsString, time::Duration};
 
 use cache_lock::LockOptions;
 use nix::unistd::Pid;
 
 use super::{channel::Setup, deadline::Timing, guard::Kind, terminal};
-use crate::{duration::duration, error::Error, login::WithoutLogin};
+use crate::{
+    duration::{duration, seconds_or_duration},
+    error::Error,
+    login::WithoutLogin,
+};
 
 /// Runs a command while holding a lock, like flock(1) across machines
 ///
@@ -37,6 +41,15 @@ pub(crate) struct Options {
     /// them on one key. CACHE_LOCK_TOKEN is unset
     #[arg(short, long, conflicts_with_all = ["permits", "hold_at_least"])]
     pub(super) shared: bool,
+    /// Takes the lock alone, which is the default
+    #[arg(
+        short = 'x',
+        long,
+        short_alias = 'e',
+        overrides_with = "shared",
+        conflicts_with = "permits"
+    )]
+    exclusive: bool,
     /// Takes one of this many permits, so that at most that many commands run at the same time.
     /// CACHE_LOCK_TOKEN is unset
     #[arg(long, value_name = "NUMBER", conflicts_with = "hold_at_least", value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -50,12 +63,12 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TEXT", value_parser = WithoutLogin)]
     pub(super) label: Option<String>,
     /// Fails immediately, without a message, if the lock is held
-    #[arg(short, long, conflicts_with = "wait")]
+    #[arg(short, long, aliases = ["nb", "nonblocking"], conflicts_with = "wait")]
     pub(super) nonblock: bool,
-    /// How long to wait for the lock, such as 500ms, 10s, 5m or 1h. It includes waiting for a
+    /// How long to wait for the lock, such as 500ms, 10s, 5m or 1h. A bare number counts seconds. It includes waiting for a
     /// server that is unreachable at the start, although the first connection attempt may take 5s
     /// [default: no limit, once connected]
-    #[arg(short, long, value_name = "TIME", value_parser = duration)]
+    #[arg(short, long, visible_alias = "timeout", value_name = "TIME", value_parser = seconds_or_duration)]
     wait: Option<Duration>,
     /// Exit code if the lock is held
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = crate::error::CONTENDED)]
@@ -74,8 +87,8 @@ pub(crate) struct Options {
     /// whose scripts may not call TIME, such as ElastiCache Serverless
     #[arg(long)]
     no_token: bool,
-    /// Accepts a server that evicts held locks when it is full, so that two commands may run at the
-    /// same time
+    /// Accepts a server that evicts held locks when it is full, so that two commands may then run at
+    /// the same time. Use it if the server never fills
     #[arg(long)]
     pub(super) allow_eviction: bool,
     /// What happens to the command if the lock is lost
@@ -86,8 +99,17 @@ pub(crate) struct Options {
     /// --expire
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     grace: Duration,
+    /// A command line for $SHELL, or else for /bin/sh, in place of COMMAND
+    #[arg(
+        short = 'c',
+        long = "command",
+        value_name = "LINE",
+        conflicts_with = "command",
+        allow_hyphen_values = true
+    )]
+    line: Option<OsString>,
     /// The command and its arguments
-    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+    #[arg(required_unless_present = "line", trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
 
@@ -137,9 +159,17 @@ impl Options {
     }
 
     pub(super) fn setup(&self, lease: Duration, namespace: &str) -> Setup {
+        let (program, arguments) = match &self.line {
+            Some(line) => {
+                let shell = env::var_os("SHELL").filter(|shell| !shell.is_empty());
+                (shell.unwrap_or_else(|| "/bin/sh".into()), vec!["-c".into(), line.clone()])
+            }
+            None => (self.command[0].clone(), self.command[1..].to_vec()),
+        };
+
         Setup {
-            program: self.command[0].clone(),
-            arguments: self.command[1..].to_vec(),
+            program,
+            arguments,
             timing: Timing { lease, grace: self.grace },
             namespace: namespace.to_owned(),
             needs_lock: self.needs_lock(),

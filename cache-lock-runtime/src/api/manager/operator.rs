@@ -97,7 +97,8 @@ impl LockManager {
     /// `docs/fencing.md`.
     ///
     /// # Errors
-    /// The same as [`holder`](Self::holder).
+    /// The same as [`holder`](Self::holder). [`LockError::Backend`] also refuses a value without an
+    /// expiry that cache-lock has not written, since that is probably data.
     ///
     /// # Cancel safety
     /// A cancelled call may still have released the lock.
@@ -107,6 +108,11 @@ impl LockManager {
     ) -> Result<Option<FencingToken>, LockError> {
         let key = key.into();
         match self.find(&key).await? {
+            Some(FoundRecord { process: None, remaining: None, .. }) => {
+                let refusal =
+                    BackendError::configuration(&self.core.namespace.why_not_released(&key));
+                Err(LockError::backend(&key, Duration::ZERO, refusal))
+            }
             Some(FoundRecord { token, .. }) => self.force_release_of(&key, &token).await,
             None => Ok(None),
         }

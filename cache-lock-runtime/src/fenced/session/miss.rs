@@ -77,7 +77,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
                 self.check_stale(&target.identity).await?;
                 Ok(Some(Stage::AfterDuplicate(error)))
             }
-            (_, Err(error)) => Err(shard_key::explain(error).into()),
+            (_, Err(error)) => Err(self.failure(error)),
             (Stage::First, Ok(())) => match self.confirm_miss(target).await? {
                 Miss::Confirmed => Ok(upsert),
                 Miss::Outdated => Ok(Some(Stage::Repeat)),
@@ -176,7 +176,9 @@ impl<T: Send + Sync> FencedSession<'_, T> {
 
 /// MongoDB refuses these operators inside `$nor`.
 fn can_negate(filter: &Document) -> bool {
-    !["$text", "$near", "$nearSphere"].iter().any(|operator| filter::mentions(filter, operator))
+    !["$text", "$near", "$nearSphere", "$geoNear"]
+        .iter()
+        .any(|operator| filter::mentions(filter, operator))
 }
 
 pub(super) fn is_duplicate_key(error: &Error) -> bool {

@@ -5,6 +5,7 @@ use mongodb::error::{Error, ErrorKind};
 
 use crate::{
     api::guard::LockGuard,
+    types::key::LockKey,
     util::{escaped::Escaped, log, throttle::Kind},
 };
 
@@ -22,8 +23,8 @@ pub(super) fn always_aborted(times: u32) -> Error {
 
 pub(super) fn lost_without_fence(lock: &LockGuard) -> Error {
     aborted(&format!(
-        "lock `{}` was lost, and no fenced write guards the transaction, so nothing was committed; \
-         acquire the lock again and start over",
+        "lock `{}` was lost, and no fenced write under it has found a document, so nothing was \
+         committed; acquire the lock again and start over",
         Escaped(lock.key())
     ))
 }
@@ -51,6 +52,7 @@ fn refusal(code: i32, name: &str, message: &str) -> Error {
 pub(super) fn warn_of_hidden_error(lock: &LockGuard) {
     warn(
         lock,
+        lock.key(),
         Kind::new("transactions that hid an error"),
         "a MongoDB transaction was not retried, because its body hid a transient error in another \
          type; apply `?` directly to the driver's error or the `FenceError`, and add context \
@@ -58,9 +60,11 @@ pub(super) fn warn_of_hidden_error(lock: &LockGuard) {
     );
 }
 
-pub(super) fn warn_of_lasting_conflict(lock: &LockGuard) {
+/// `blocked` is the lock of the document that conflicts, as far as that is known.
+pub(super) fn warn_of_lasting_conflict(lock: &LockGuard, blocked: &LockKey) {
     warn(
         lock,
+        blocked,
         Kind::new("transactions with lasting write conflicts"),
         "a MongoDB transaction keeps meeting write conflicts, probably because an earlier holder was \
          killed or paused inside its own transaction; MongoDB ends that one after \
@@ -68,8 +72,7 @@ pub(super) fn warn_of_lasting_conflict(lock: &LockGuard) {
     );
 }
 
-fn warn(lock: &LockGuard, kind: Kind, message: &str) {
-    let key = lock.key();
+fn warn(lock: &LockGuard, key: &LockKey, kind: Kind, message: &str) {
     if lock.manager().driver.warnings().admit(kind, key) {
         log::warn!(%key, "{message}");
     }

@@ -17,6 +17,10 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    pub(super) fn secret(&self) -> &str {
+        &self.password
+    }
+
     /// Creates credentials for a user, with a password or an access token.
     #[must_use]
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {

@@ -148,6 +148,9 @@ fn says(error: &RedisError, words: &str) -> bool {
     error.detail().is_some_and(|detail| detail.to_ascii_lowercase().contains(words))
 }
 
+pub(crate) const TRAILING_SPACE: &str =
+    "the password ends in white space, such as the line break of a file; remove that";
+
 impl HandshakeError {
     /// The server closed the connection without a reply.
     pub(super) fn is_closed(&self) -> bool {
@@ -164,19 +167,26 @@ impl HandshakeError {
         error
     }
 
-    pub(super) fn describe(self, address: &Address) -> BackendError {
+    pub(super) fn describe(self, address: &Address, login: Option<&Credentials>) -> BackendError {
+        let in_url = address.info.redis_settings().password();
+        let password = login.map(Credentials::secret).or(in_url).unwrap_or_default();
+
         match self {
             Self::Select(error) => of_select(error),
             Self::Other(error) if error.kind() == ErrorKind::Parse => {
                 with_tls_hint(describe(error), address)
             }
             Self::Other(error) if is_over(&error) => describe(error),
-            Self::Other(error) if error.code() == Some("WRONGPASS") && address.has_escapes => {
+            Self::Other(error) if error.code() == Some("WRONGPASS") => {
                 let error = greeting::refusal(error);
-                let message = format!(
-                    "{error}; a `%` in a URL begins an escape, so write a literal one as `%25`"
-                );
-                BackendError::new(error.kind(), message)
+                let hint = match password.ends_with(char::is_whitespace) {
+                    true => TRAILING_SPACE,
+                    false if address.has_escapes => {
+                        "a `%` in a URL begins an escape, so write a literal one as `%25`"
+                    }
+                    false => return error,
+                };
+                BackendError::new(error.kind(), format!("{error}; {hint}"))
             }
             Self::Hello(error) | Self::Other(error) => greeting::refusal(error),
         }

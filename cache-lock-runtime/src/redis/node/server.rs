@@ -220,6 +220,9 @@ impl Server {
             attempts.push(self.connect_to_primary());
             let next = (Instant::now() + wait).min(end);
             if let Ok(Some(result)) = timeout_at(next, attempts.next()).await {
+                if result.is_ok() && !self.settings.allows_eviction {
+                    self.capabilities.check_eviction_at_first()?;
+                }
                 return result;
             }
 
@@ -401,7 +404,7 @@ impl Server {
                     }
 
                     if is_last {
-                        let error = refusal.describe(address);
+                        let error = refusal.describe(address, login);
                         if self.has_replied.load(Relaxed) {
                             return Err(error);
                         }
@@ -419,7 +422,7 @@ impl Server {
                     return Err(Failure::from(error).into_error());
                 }
                 Err(refusal) => {
-                    let error = refusal.describe(address);
+                    let error = refusal.describe(address, login);
                     let is_of_provider =
                         credentials.is_some() && error.kind() == BackendErrorKind::Denied;
                     return Err(if is_of_provider { credentials::refused(&error) } else { error });

@@ -37,7 +37,7 @@ pub(crate) struct RedisSettings {
     pub(crate) fence_lifetime: Duration,
     /// For a quorum. `None` leaves it to the URL.
     pub(crate) restart_wait: Option<Duration>,
-    /// `connect` accepts a server that may evict held locks.
+    /// A connection to a server that evicts is accepted.
     pub(crate) allows_eviction: bool,
     /// It precedes each key that reaches the store, and the log leaves it out.
     pub(crate) namespace: Namespace,

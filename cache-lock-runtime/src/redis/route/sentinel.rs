@@ -254,7 +254,18 @@ impl Sentinels {
         let connecting =
             timeout(self.settings.connect_timeout, self.connect(&self.sentinels[number]));
         let connected = connecting.await.map_err(|_| silent())?;
-        let connection = connected.map_err(|error| of_sentinel(error, &self.service))?;
+        let connection = connected.map_err(|error| {
+            let password = self.sentinels[number].info.redis_settings().password();
+            let error = of_sentinel(error, &self.service);
+
+            match password.is_some_and(|password| password.ends_with(char::is_whitespace)) {
+                true if error.kind() == BackendErrorKind::Denied => BackendError::new(
+                    error.kind(),
+                    format!("{error}; {}", handshake::TRAILING_SPACE),
+                ),
+                _ => error,
+            }
+        })?;
         let mut listener = Listener { number, connection, has_news: false };
 
         loop {

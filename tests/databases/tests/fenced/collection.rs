@@ -212,25 +212,21 @@ async fn filter_may_use_the_fence_or_another_unique_field() {
         rooms.create_index(by_number).await.expect("the server replies");
         rooms.insert_one(doc! { "_id": 1, "number": 42 }).await.expect("the server replies");
         let [older, newer] = holders().await;
+        let [of_older, of_newer] =
+            [&older, &newer].map(|lock| lock.fenced(&rooms).unique_key(&["number"]));
         let exactly = |lock: &LockGuard| doc! { "number": 42, "fence": lock.token().as_i64() };
 
-        let too_early = older.fenced(&rooms).update_one(exactly(&older), set(1)).await;
+        let too_early = of_older.update_one(exactly(&older), set(1)).await;
         assert!(!too_early.expect("the holder is not stale"), "the fence is not there yet");
-        let claimed = older.fenced(&rooms).update_one(doc! { "number": 42 }, doc! {}).await;
+        let claimed = of_older.update_one(doc! { "number": 42 }, doc! {}).await;
         assert!(claimed.expect("the holder is the first"));
-        assert!(
-            older
-                .fenced(&rooms)
-                .update_one(exactly(&older), set(1))
-                .await
-                .expect("the fence matches")
-        );
-        let claimed = newer.fenced(&rooms).update_one(doc! { "number": 42 }, doc! {}).await;
+        assert!(of_older.update_one(exactly(&older), set(1)).await.expect("the fence matches"));
+        let claimed = of_newer.update_one(doc! { "number": 42 }, doc! {}).await;
         assert!(claimed.expect("the holder is newer"));
-        assert_stale(older.fenced(&rooms).update_one(exactly(&older), set(1)).await, &older);
+        assert_stale(of_older.update_one(exactly(&older), set(1)).await, &older);
 
         // The number is already taken by a document with another `_id`.
-        let taken = older.fenced(&rooms).insert_one(&doc! { "_id": 2, "number": 42 }).await;
+        let taken = of_older.insert_one(&doc! { "_id": 2, "number": 42 }).await;
         let error = taken.expect_err("the room is not stored");
         assert!(error.to_string().contains("E11000"), "{error}");
     })

@@ -40,6 +40,7 @@ async fn filter_without_an_identity_is_refused() -> Done {
     assert!(newer.fenced(&seats).update_one(doc! { "_id": 1 }, take()).await?);
 
     for filter in [
+        doc! { "state": "free" },
         doc! { "show": 1, "state": "free" },
         doc! { "$and": [{ "show": 1 }, { "state": "free" }] },
         doc! { "seat": 2, "state": { "$ne": "taken" } },
@@ -55,6 +56,7 @@ async fn filter_without_an_identity_is_refused() -> Done {
                 panic!("{method:?} of {filter}: {written:?}");
             };
             assert!(problem.contains("`.unique_key(&[..])`"), "{problem}");
+            assert!(problem.contains("partial or sparse"), "{problem}");
         }
     }
 
@@ -81,14 +83,71 @@ async fn unique_key_allows_conditions_only_if_it_is_complete() -> Done {
 }
 
 #[tokio::test]
-async fn lone_equality_may_stand_beside_the_shard_key() -> Done {
+async fn shard_key_identifies_no_document() -> Done {
     let seats = free_seats().await?;
-    let [older, newer] = holders().await;
-    let [late, current] = [&older, &newer].map(|lock| lock.fenced(&seats).shard_key(&["show"]));
+    let [lock, _] = holders().await;
 
-    for filter in [doc! { "seat": 1 }, doc! { "show": 1, "seat": { "$eq": 2 }, "$comment": "a" }] {
-        assert!(current.update_one(filter.clone(), take()).await?);
-        assert_stale(late.update_one(filter, take()).await, &older);
+    for filter in [doc! { "show": 1 }, doc! { "show": 1, "seat": 2 }] {
+        let written = lock.fenced(&seats).shard_key(&["show"]).update_one(filter, take()).await;
+        assert!(matches!(written, Err(FenceError::Unfenceable { .. })), "{written:?}");
+    }
+    Ok(())
+}
+
+/// Bob's lock has the higher token, and his request names Ann's cart.
+#[tokio::test]
+async fn key_that_lists_the_id_protects_another_owner() -> Done {
+    let carts = collection(&[doc! { "_id": 1, "owner": "ann" }]).await?;
+    let [of_ann, of_bob] = holders().await;
+    let [ann, bob] =
+        [&of_ann, &of_bob].map(|lock| lock.fenced(&carts).unique_key(&["_id", "owner"]));
+    let own = doc! { "_id": 1, "owner": "ann" };
+    assert!(ann.find_for_update(own.clone()).await?.is_some());
+
+    for filter in
+        [doc! { "_id": 1, "owner": "bob" }, doc! { "_id": 1, "owner": "bob", "state": "open" }]
+    {
+        assert!(!bob.update_one(filter.clone(), take()).await?);
+        assert!(bob.find_for_update(filter.clone()).await?.is_none());
+        assert!(!bob.delete_one(filter).await?);
+    }
+    let duplicate = bob.insert_one(&doc! { "_id": 1, "owner": "bob" }).await;
+    assert!(duplicate.is_err_and(|error| error.to_string().contains("E11000")));
+
+    assert!(ann.update_one(own.clone(), take()).await?);
+
+    // A key without `_id` is an alternative to it, so this miss raises the fence.
+    let by_id = of_bob.fenced(&carts).unique_key(&["owner"]);
+    assert!(!by_id.update_one(doc! { "_id": 1, "owner": "bob" }, take()).await?);
+    assert_stale(ann.update_one(own, take()).await, &of_ann);
+    Ok(())
+}
+
+#[tokio::test]
+async fn miss_creates_no_parent_of_the_fence() -> Done {
+    let seat = doc! { "_id": 1, "state": "free" };
+    let seats = collection(std::slice::from_ref(&seat)).await?;
+    let [lock, _] = holders().await;
+
+    for field in ["hold.fence", "fences.0", "hold.by.fence"] {
+        let held = doc! { "_id": 1, "state": "held" };
+        assert!(!lock.fenced(&seats).field(field).update_one(held, take()).await?);
+        assert_eq!(seats.find_one(doc! {}).await?.as_ref(), Some(&seat), "{field}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn filter_with_a_distance_may_miss() -> Done {
+    let point = |east| doc! { "type": "Point", "coordinates": [east, 0] };
+    let bikes = collection(&[doc! { "_id": 1, "at": point(0) }]).await?;
+    bikes.create_index(IndexModel::builder().keys(doc! { "at": "2dsphere" }).build()).await?;
+    let [lock, _] = holders().await;
+
+    for operator in ["$near", "$nearSphere", "$geoNear"] {
+        let near =
+            doc! { "_id": 1, "at": { operator: { "$geometry": point(90), "$maxDistance": 5 } } };
+        assert!(!lock.fenced(&bikes).update_one(near, take()).await?, "{operator}");
     }
     Ok(())
 }

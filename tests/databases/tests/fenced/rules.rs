@@ -118,6 +118,55 @@ async fn lost_lock_commits_only_with_a_fenced_write() -> Done {
 }
 
 #[tokio::test]
+async fn only_a_match_under_the_lost_lock_excuses_its_loss() -> Done {
+    let Some(deployment) = Deployment::one_member() else { return Ok(()) };
+    let (db, items) = shop(&deployment.uri).await?;
+    items.insert_one(doc! { "_id": 8, "fence": i64::MAX }).await?;
+    let other = hold("other").await;
+
+    for (case, id) in [("missing", 9), ("stale", 8), ("of another lock", 7)] {
+        let locks = LockManager::in_memory();
+        let lock = locks.lock("lost").await.expect("the lock is free");
+        let guard = if id == 7 { &other } else { &lock };
+
+        let sale = lock.transaction::<_, FenceError>(&db, async |session| {
+            let _ = guard.fenced(&items).session(session).find_for_update(doc! { "_id": id }).await;
+            items.insert_one(doc! { "_id": case }).session(session).await?;
+
+            locks.force_release("lost").await.expect("the store replies");
+            lock.lost().await;
+            Ok(())
+        });
+
+        let error = sale.await.expect_err(case).to_string();
+        assert!(error.contains("lock `lost` was lost"), "{case}: {error}");
+        assert_eq!(items.count_documents(doc! { "_id": case }).await?, 0);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn shutdown_lets_a_finishing_body_commit() -> Done {
+    let Some(deployment) = Deployment::one_member() else { return Ok(()) };
+    let (db, items) = shop(&deployment.uri).await?;
+    let locks = LockManager::in_memory();
+    let options = cache_lock::LockOptions::new().on_lost(cache_lock::OnLost::Finish);
+
+    let sell = async |lock: &LockGuard| {
+        lock.transaction::<_, FenceError>(&db, async |session| {
+            items.insert_one(doc! { "_id": 1 }).session(session).await?;
+            locks.shutdown().await;
+            Ok(())
+        })
+        .await
+    };
+
+    locks.run("sale", &options, sell).await.expect("the lock is held")?;
+    assert_eq!(items.count_documents(doc! { "_id": 1 }).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
 async fn json_with_dollar_fields_is_stored_as_the_driver_stores_it() -> Done {
     let Some(deployment) = Deployment::one_member() else { return Ok(()) };
     let db = Client::with_uri_str(&deployment.uri).await?.database("json");
@@ -178,7 +227,9 @@ async fn lasting_conflicts_are_explained_once() -> Done {
     killed.start_transaction().await?;
     items.update_one(which.clone(), doc! { "$inc": { "sold": 1 } }).session(&mut killed).await?;
 
-    let blocked = Method::Update.commit(&lock, &db, lock.fenced(&items), &which);
+    // The warning names the lock of the document, and not this guard.
+    let first_of_set = hold("seat").await;
+    let blocked = Method::Update.commit(&first_of_set, &db, lock.fenced(&items), &which);
     let ended = async {
         until("it warns", async || warnings() > 0).await;
         // The driver retries at least twice a second.

@@ -12,4 +12,12 @@ async fn after_a_word(item_id: u64) -> Result<u64, LockError> {
     Ok(item_id)
 }
 
+struct Index;
+
+#[cache_lock(prefix = "job", key = "index")]
+async fn only_the_word(index: &Index) -> Result<(), LockError> {
+    let Index = index;
+    Ok(())
+}
+
 fn main() {}

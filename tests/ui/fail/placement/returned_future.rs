@@ -13,4 +13,11 @@ fn boxed() -> Pin<Box<dyn Future<Output = Result<(), LockError>>>> {
     Box::pin(future)
 }
 
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+#[cache_lock(prefix = "orders")]
+fn alias() -> BoxFuture<'static, Result<(), LockError>> {
+    Box::pin(async move { Ok(()) })
+}
+
 fn main() {}

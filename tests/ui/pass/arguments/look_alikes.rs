@@ -76,7 +76,16 @@ fn is_send<F: Send>(future: F) -> F {
     future
 }
 
+struct Index;
+
+#[cache_lock(prefix = "job", key = "rebuild-index", bind = lock)]
+async fn handle_in_a_longer_text(index: &Index) -> Result<String, LockError> {
+    let Index = index;
+    Ok(lock.key().to_string())
+}
+
 async fn check() {
+    assert_eq!(handle_in_a_longer_text(&Index).await.unwrap(), "job:rebuild-index");
     assert_eq!(short_form().await.unwrap(), "stock");
     without_units().await.unwrap();
     assert!(no_stream().await.unwrap().0.is_none());

@@ -10,6 +10,22 @@ async fn borrowed(items: &[String]) -> Result<Vec<String>, LockError> {
     Ok(locks.iter().map(|lock| lock.key().to_string()).collect())
 }
 
+struct Move {
+    from: u64,
+    to: u64,
+}
+
+impl Move {
+    fn accounts(&self) -> [u64; 2] {
+        [self.from, self.to]
+    }
+}
+
+#[cache_lock(prefix = "account", keys = Move { from, to }.accounts(), bind = locks)]
+async fn struct_literal(from: u64, to: u64) -> Result<usize, LockError> {
+    Ok(locks.len())
+}
+
 struct Shop {
     name: &'static str,
     locks: LockManager,
@@ -37,6 +53,7 @@ pub async fn main() {
     assert_eq!(shop.count(Vec::new()).await.unwrap(), Some(0));
     let all = async {
         assert_eq!(transfer(2, 1).await?, 3);
+        assert_eq!(struct_literal(2, 1).await?, 2);
         let items = ["b".to_owned(), "a".to_owned()];
         assert_eq!(borrowed(&items).await?, ["item:a", "item:b"]);
         Ok::<_, LockError>(())

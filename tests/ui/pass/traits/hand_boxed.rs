@@ -16,6 +16,18 @@ fn alias(depth: u32) -> BoxFuture<'static, Result<String, LockError>> {
     recursive(depth)
 }
 
+trait Job {
+    fn run(&self) -> BoxFuture<'_, Result<String, LockError>>;
+}
+
+// The error for `BoxFuture` names this spelling.
+impl Job for u32 {
+    #[cache_lock(prefix = "job", key = "{self}", bind = lock)]
+    fn run(&self) -> Pin<Box<dyn Future<Output = Result<String, LockError>> + Send + '_>> {
+        Box::pin(async move { Ok(lock.key().to_string()) })
+    }
+}
+
 // Of an async block, which the body becomes, clippy asks whether a future is meant as its value.
 #[allow(clippy::async_yields_async)]
 #[cache_lock(prefix = "deferred", or_else = never, allow(lazy_return))]
@@ -28,6 +40,7 @@ fn never(_: LockError) -> BoxFuture<'static, u8> {
 }
 
 async fn check() {
+    assert_eq!(7.run().await.unwrap(), "job:7");
     assert_eq!(deferred().await.await, 1);
     assert_eq!(alias(1).await.unwrap(), "recursive:1 recursive:0 ");
 }

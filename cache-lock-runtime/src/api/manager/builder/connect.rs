@@ -89,8 +89,9 @@ impl LockManagerBuilder {
 
     /// Builds a manager that connects on its first acquisition.
     ///
-    /// Use it in programs that may start before their server. Unlike `connect`, it only warns of a
-    /// server that [evicts held locks](Self::allow_eviction).
+    /// Use it in programs that may start before their server. If the first connection finds a server
+    /// that [evicts](Self::allow_eviction), all requests fail with the error of `connect`, until the
+    /// server is corrected.
     ///
     /// # Errors
     /// [`LockError::Connect`] if the URL is invalid, [`LockError::InvalidOption`] if a setting is
@@ -99,10 +100,13 @@ impl LockManagerBuilder {
         Ok(LockManager { core: Arc::new(self.build_on_redis(Target::Url(url))?) })
     }
 
-    async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
+    async fn connect_checked(mut self, target: Target<'_>) -> Result<LockManager, LockError> {
         let give_up = Instant::now() + self.redis.connect_timeout;
         let attempt = self.attempt_timeout;
         let allows_eviction = self.allows_eviction(target)?;
+
+        // This call checks all servers at once. One that joins a cluster later only causes a warning.
+        self.redis.allows_eviction = true;
         let core = Arc::new(self.build_on_redis(target)?);
 
         let error = |error| LockError::connect(&core.backend.name, error);

@@ -1,56 +1,53 @@
 //! What a server evicts when it is full.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use redis::Value;
 
 use super::Capabilities;
 use crate::{
-    types::error::{BackendError, BackendErrorKind},
+    types::error::BackendError,
     util::{log, warning},
 };
 
-const REMEDY: &str = "If it is also a cache, stop all processes, and then move the locks to another \
-                      server. Otherwise set `maxmemory-policy noeviction`, with which a full server \
-                      refuses the writes of all clients";
+const RISK: &str = "evicts held locks and recorded values when the server is full, so two callers can \
+                    hold one lock, and recorded work can run again";
+
+const REMEDY: &str = "Run `CONFIG SET maxmemory-policy noeviction`, or choose that policy in the \
+                      settings of a managed server. A full server then refuses the writes of all \
+                      clients, so if it is also a cache, stop all processes and move the locks to \
+                      another server instead";
 
 impl Capabilities {
     pub(super) fn note_eviction(&self, probed: &[Value], server: &str) {
         let [_, _, _, Value::BulkString(policy)] = probed else { return };
         let policy = &*String::from_utf8_lossy(policy);
-        *self.harmful_policy.lock() = evicts_held_locks(policy).then(|| policy.to_owned());
 
-        if ["", "noeviction"].contains(&policy) || !self.eviction_warning.admit() {
-            return;
+        let evicts = !["", "noeviction"].contains(&policy);
+        *self.evicting_policy.lock() = evicts.then(|| policy.to_owned());
+
+        if evicts && self.eviction_warning.admit() {
+            log::warn!(warning = warning::EVICTION, server, policy, "this policy {RISK}. {REMEDY}");
         }
-
-        // Renewals keep a held lock among the recently used keys.
-        let victims = match policy.ends_with("-lru") {
-            true => {
-                "the records of `hold_at_least`, tickets, recorded values, and locks that are seldom renewed"
-            }
-            false => "held locks",
-        };
-        log::warn!(
-            warning = warning::EVICTION,
-            server,
-            policy,
-            "when the server is full, it may evict {victims}. {REMEDY}"
-        );
     }
 
     pub(crate) fn check_eviction(&self) -> Result<(), BackendError> {
-        let Some(policy) = &*self.harmful_policy.lock() else { return Ok(()) };
+        let Some(policy) = &*self.evicting_policy.lock() else { return Ok(()) };
 
-        let message = format!(
-            "when the server is full, `maxmemory-policy {policy}` evicts held locks, so two callers can \
-             hold one lock. {REMEDY}. If you fence all writes or accept the risk, call \
-             `allow_eviction(true)` on the builder, add `allow_eviction=true` to the URL's query, or \
-             pass --allow-eviction to `cache-lock exec`"
-        );
-        Err(BackendError::new(BackendErrorKind::Configuration, message))
+        Err(BackendError::configuration(&format!(
+            "`maxmemory-policy {policy}` {RISK}. {REMEDY}. Or, if the server never fills, add \
+             `allow_eviction=true` to the URL's query, call `.allow_eviction(true)` on the builder, \
+             or pass --allow-eviction to `cache-lock exec`"
+        )))
     }
-}
 
-/// A lock is rarely read and expires soon, so LFU and `volatile-ttl` choose it first.
-fn evicts_held_locks(policy: &str) -> bool {
-    ["-lfu", "-random", "-ttl"].iter().any(|end| policy.ends_with(end))
+    /// Refuses each new connection until one has found no eviction. A later change of the policy
+    /// must not stop a running fleet.
+    pub(in crate::redis::node) fn check_eviction_at_first(&self) -> Result<(), BackendError> {
+        if !self.is_accepted.load(Relaxed) {
+            self.check_eviction().inspect_err(|_| self.has_probed_shard.store(false, Relaxed))?;
+            self.is_accepted.store(true, Relaxed);
+        }
+        Ok(())
+    }
 }
