@@ -6,7 +6,7 @@ use cache_lock::{LockError, LockKey, LockManager, LockOptions, OnLost};
 use cache_lock::{SingleFlight, single_flight::Recorded};
 use tokio::{sync::Mutex, task::JoinError, time::sleep};
 
-/// `timeout` suits clients that wait 30 s, and `expire` outlasts a failover of 35 s. A lost lock
+/// `timeout` suits clients that wait 30 s, and `expire` outlasts a failover of 32 s. A lost lock
 /// does not interrupt a charge.
 const LOCK: LockOptions = LockOptions::new()
     .timeout(Duration::from_secs(20))

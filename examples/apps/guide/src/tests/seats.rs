@@ -142,7 +142,7 @@ pub(crate) async fn set_price(
 }
 
 /// Each process calls this once a minute.
-#[cache_lock(prefix = "report", key = "", skip_if_locked, hold_at_least = "55s")]
+#[cache_lock(prefix = "report", key = "", skip_if_locked, hold_at_least = "55s", max_hold = "5m")]
 pub(crate) async fn report(db: &Database) -> Result<Option<u64>, Error> {
     Ok(Some(db.collection::<Document>("orders").count_documents(doc! {}).await?))
 }
