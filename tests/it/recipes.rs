@@ -6,6 +6,7 @@ mod leader;
 mod nightly;
 #[cfg(feature = "serde")]
 mod payment;
+mod readme;
 mod sweep;
 mod tickets;
 

@@ -49,7 +49,6 @@ cases! {
     lifetimes: "pass/signature/lifetimes.rs",
     mut_and_unused: "pass/signature/mut_and_unused.rs",
     patterns: "pass/signature/patterns.rs",
-    readme: "pass/signature/readme.rs",
     receivers: "pass/signature/receivers.rs",
     sync_fn: "pass/signature/sync_fn.rs",
     async_trait: "pass/traits/async_trait.rs",

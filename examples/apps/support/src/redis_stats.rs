@@ -5,19 +5,7 @@ use std::time::Duration;
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
 
-use crate::url::ServerUrl;
-
-/// The Redis commands to include in the total.
-pub type Counted = &'static [&'static str];
-
-/// Script calls. The server counts a command that a script calls together with the same command
-/// from a client, so plain commands cannot be attributed.
-pub const SCRIPTS: Counted = &["eval", "evalsha"];
-
-/// The commands that `cache-lock` sends, apart from connection setup. Scripts acquire, pass, extend
-/// and release locks, and a process that has to wait subscribes to its channel. The count includes
-/// the one EVAL with which each new connection probes what scripts may do.
-pub const SENT_FOR_LOCKS: Counted = &["eval", "evalsha", "subscribe"];
+use crate::{services::Counted, url::ServerUrl};
 
 /// Reads the server's statistics. They include other clients' commands, so they are exact only on a
 /// private server.
@@ -71,7 +59,8 @@ fn called(line: &str, counted: Counted) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{SENT_FOR_LOCKS, called};
+    use super::called;
+    use crate::SENT_FOR_LOCKS;
 
     #[test]
     fn commands_inside_scripts_do_not_count() {

@@ -1,42 +1,29 @@
-//! The connection to a run's Redis server, and the error for an unusable server.
-
-use std::time::Duration;
-
-use cache_lock::{LockError, LockManager};
+//! What a run needs to know of its servers, with or without their drivers.
 
 use crate::url::ServerUrl;
 
 /// A server that does not respond within this timeout counts as unreachable.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+#[cfg(any(feature = "mongodb", feature = "redis"))]
+pub(crate) const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(4);
+
+/// The Redis commands to include in the total.
+pub type Counted = &'static [&'static str];
+
+/// Script calls. The server counts a command that a script calls together with the same command
+/// from a client, so plain commands cannot be attributed.
+pub const SCRIPTS: Counted = &["eval", "evalsha"];
+
+/// The commands that `cache-lock` sends, apart from connection setup. Scripts acquire, pass, extend
+/// and release locks, and a process that has to wait subscribes to its channel. The count includes
+/// the one EVAL with which each new connection probes what scripts may do.
+pub const SENT_FOR_LOCKS: Counted = &["eval", "evalsha", "subscribe"];
 
 /// A configured server cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct Unusable(String);
 
-/// Connects a lock manager to the Redis server at `url`.
-///
-/// # Errors
-/// [`Unusable`] within five seconds.
-pub async fn locks_on(url: &ServerUrl) -> Result<LockManager, Unusable> {
-    let why = match tokio::time::timeout(CONNECT_TIMEOUT, LockManager::connect(url.secret())).await
-    {
-        Ok(Ok(locks)) => return Ok(locks),
-        // The error for an invalid URL already includes the URL.
-        Ok(Err(LockError::Connect { server, source, .. }))
-            if source.to_string().contains(&*server) =>
-        {
-            return Err(Unusable(format!("Redis cannot be used: {source}")));
-        }
-        // The outer error names the server too. Use only its source, and show the URL as the user
-        // wrote it.
-        Ok(Err(LockError::Connect { source, .. })) => source.to_string(),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => timeout_message(),
-    };
-    Err(unusable("Redis", url, &why))
-}
-
+#[cfg(any(feature = "mongodb", feature = "redis"))]
 pub(crate) fn timeout_message() -> String {
     format!("no response within {CONNECT_TIMEOUT:?}")
 }

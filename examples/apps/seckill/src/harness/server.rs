@@ -1,4 +1,4 @@
-//! MongoDB, or stubs if the `mongodb` feature is off.
+//! MongoDB, or stubs if the `mongodb` feature is off, and the hints for a run without servers.
 
 #[cfg(not(feature = "mongodb"))]
 pub(crate) use super::without_mongodb::{Mongo, MongoInventory, mongodb_at, mongodb_for};
@@ -13,4 +13,11 @@ pub(crate) const DATABASE_HINT: &str = if cfg!(feature = "mongodb") {
     "use --mongodb URL for a database"
 } else {
     "for a database, build with --features mongodb and use --mongodb URL"
+};
+
+/// The same for Redis instead of the in-memory locks.
+pub(crate) const REDIS_HINT: &str = if cfg!(feature = "redis") {
+    "use --redis URL to share them between processes"
+} else {
+    "to share them between processes, build with --features redis and use --redis URL"
 };

@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::harness::cli::Options;
-use crate::harness::server::DATABASE_HINT;
+use crate::harness::server::{DATABASE_HINT, REDIS_HINT};
 
 impl Run {
     /// Describes the sale and its servers.
@@ -15,7 +15,7 @@ impl Run {
                 Some(version) => format!("Redis {version} at {url}"),
                 None => format!("Redis at {url}"),
             },
-            None => "in memory; use --redis URL to share them between processes".to_owned(),
+            None => format!("in memory; {REDIS_HINT}"),
         };
 
         let inventory = match (self.options.servers.mongodb(), &self.mongodb) {
