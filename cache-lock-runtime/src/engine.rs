@@ -3,7 +3,6 @@
 
 mod call_errors;
 pub(crate) mod call_lists;
-pub(crate) mod campaigns;
 #[cfg(feature = "serde")]
 pub(crate) mod fleets;
 pub(crate) mod flights;

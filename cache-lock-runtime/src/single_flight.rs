@@ -12,7 +12,7 @@
 //! | no value, without `record` | 2: acquire, release |
 //! | no value, with `record` | 5: read, acquire, read again, write, release |
 
-use std::{any::TypeId, pin::pin, sync::Arc, time::Duration};
+use std::{any::TypeId, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
 
 use self::lead::FlightCall;
 use crate::{
@@ -204,9 +204,18 @@ where
     // The driver's thread times the wait.
     manager.start().map_err(|error| LockError::backend(&id.key, Duration::ZERO, error))?;
 
-    let deadline = started + settings.timeout;
+    let mut deadline = started + settings.timeout;
     let number = manager.flights.begin_call();
-    let call = FlightCall { manager, id: &id, options, plan, started, deadline, settings };
+    let call = FlightCall {
+        manager,
+        id: &id,
+        options,
+        plan,
+        started,
+        deadline,
+        settings,
+        error: PhantomData,
+    };
 
     loop {
         if call.is_refused() && !call.may_compute_alone() {
@@ -214,8 +223,13 @@ where
         }
 
         let caller = manager.flights.join(&id, number);
-        let leader = match call.as_waiter(pin!(call.turn(&caller))).await {
+        let leader = match call.as_waiter(pin!(call.turn(&caller, deadline))).await {
             Position::Lead(leader) => leader,
+            // This call began after the leader's request. Like any request, the next gets one attempt.
+            Position::Published(None) => {
+                deadline = deadline.max(manager.attempt_end(started, settings.expire));
+                continue;
+            }
             Position::Published(outcome) => match call.accept(outcome) {
                 Some(outcome) => return outcome,
                 None => continue,

@@ -29,7 +29,10 @@ pub(crate) use self::{
     flight::{Audience, CallNumber, FlightOutcome, SharedValue},
     outages::is_outage,
 };
-use self::{flight::Flight, outages::Outages};
+use self::{
+    flight::{Flight, Stage},
+    outages::Outages,
+};
 use crate::{
     protocol::messages::Push,
     types::key::LockKey,
@@ -94,7 +97,7 @@ impl Flights {
     }
 
     /// Joins the flight with this ID, and creates it if necessary.
-    pub(crate) fn join<'a>(&'a self, id: &FlightId, number: CallNumber) -> Caller<'a> {
+    pub(crate) fn join<'a>(self: &'a Arc<Self>, id: &FlightId, number: CallNumber) -> Caller<'a> {
         let mut table = self.table.lock();
         // This comes before the look-up, so that no caller gets a value that has expired.
         let expired = table.take_expired(Instant::now());
@@ -108,11 +111,46 @@ impl Flights {
         caller
     }
 
-    /// Drops the kept values of a key, and has later callers start new flights. The waiters of the
-    /// old ones stay, or frequent invalidations would make each of them compute.
+    fn publish(
+        &self,
+        flight: &Arc<Flight>,
+        outcome: &FlightOutcome,
+        audience: Audience,
+        leader: CallNumber,
+    ) {
+        let mut table = self.table.lock();
+        let mut stage = flight.stage.lock();
+
+        // Another leader was first. Its outcome stays, and so does the time for which it is kept.
+        if matches!(*stage, Stage::Published(..)) {
+            return;
+        }
+
+        *stage = Stage::Published(outcome.clone(), audience);
+        match audience {
+            Audience::KeptFor(time) => table.keep(flight, (Instant::now() + time, leader)),
+            Audience::Joined | Audience::CallsUpTo(_) => table.remove(flight),
+        }
+        drop((stage, table));
+
+        flight.changed.notify();
+    }
+
+    /// Drops the kept values of a key, and keeps later callers from joining its computations. Their
+    /// waiters stay, and so does a flight that still waits for its lock. Otherwise each invalidation
+    /// would add a computation.
     pub(crate) fn invalidate(&self, key: &LockKey) {
         let mut table = self.table.lock();
-        let entries = table.by_key.remove(key).unwrap_or_default();
+        let (entries, waiting): (SmallVec<[Entry; 1]>, SmallVec<_>) = table
+            .by_key
+            .remove(key)
+            .into_iter()
+            .flatten()
+            .partition(|it| it.flight.has_begun.load(Ordering::SeqCst));
+
+        if !waiting.is_empty() {
+            table.by_key.insert(key.clone(), waiting);
+        }
         for expiry in entries.iter().filter_map(|entry| entry.kept) {
             table.kept.remove(&expiry);
         }

@@ -201,8 +201,8 @@ impl Machine<'_> {
 
     fn remove(&mut self, waiter: &Arc<Waiter>) {
         self.queue.waiters.remove(waiter);
-        if self.queue.waiters.is_empty() {
-            self.stop_waiting();
+        if self.queue.waiters.is_empty() && matches!(self.queue.phase, Phase::Registered(_)) {
+            self.drop_request();
             self.yield_after_delay();
         }
     }

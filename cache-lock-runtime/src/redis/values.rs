@@ -38,10 +38,13 @@ use crate::{
 /// The lowest limit of a read while few are running. With more, fewer reads are in flight. With less,
 /// more values need a second request.
 const USUAL_LIMIT: usize = 16 * 1024;
-/// The limit of further reads, if the recent values were small.
+/// The lowest limit of further reads.
 const LOWEST_LIMIT: usize = 256;
-/// With a higher limit, the small values of a prefix would leave room for too few reads.
-const HIGHEST_LIMIT: usize = 64 * 1024;
+/// The highest limit of a read in a large crowd, and in a small one. With more, a few large values of
+/// a prefix would leave room for too few reads of its small ones, and of missing ones.
+const HIGHEST_LIMITS: (usize, usize) = (4 * 1024, 64 * 1024);
+/// Between those, the running reads share this many bytes, which take four round trips.
+const SHARED_BYTES: usize = 4 * BULK_BYTES;
 /// This many reads with the usual limit take a quarter of the link's bytes.
 const FEW_READS: usize = 4;
 
@@ -87,17 +90,18 @@ impl RunningRead<'_> {
     fn method(&self, read: Read<'_>) -> Method {
         let size = self.size.load(Relaxed);
         let lowest = if self.others < FEW_READS { USUAL_LIMIT } else { LOWEST_LIMIT };
-        let limit = (size + size / 4).clamp(lowest, HIGHEST_LIMIT);
+        let highest = (SHARED_BYTES / (self.others + 1)).clamp(HIGHEST_LIMITS.0, HIGHEST_LIMITS.1);
+        let limit = (size + size / 4).clamp(lowest, highest);
 
         let lacks_range = self.reads.lacks_range.load(Relaxed);
-        let is_large = size > if lacks_range { USUAL_LIMIT / 2 } else { HIGHEST_LIMIT };
+        let is_large = size > if lacks_range { USUAL_LIMIT / 2 } else { highest };
 
         if matches!(read, Read::Locked(_)) {
             // Such a read rarely finds a value.
             Method::Script(lowest)
         } else if self.others == 0 && is_large {
             Method::Get
-        } else if size == 0 || size > HIGHEST_LIMIT {
+        } else if size == 0 || size > highest {
             // A larger value takes a second request, so the first need not make room for it.
             Method::Script(lowest)
         } else if lacks_range {
@@ -107,10 +111,10 @@ impl RunningRead<'_> {
         }
     }
 
-    /// The figure falls slowly, since a prefix may have a few large values among small ones.
+    /// The figure falls gradually, since a prefix may have a few large values among small ones.
     fn found(&self, size: usize) {
         let earlier = self.size.load(Relaxed);
-        self.size.store(size.max(earlier - earlier / 64), Relaxed);
+        self.size.store(size.max(earlier - earlier / 8), Relaxed);
     }
 }
 
@@ -209,6 +213,7 @@ impl Values for RedisStore {
             let (text, remaining) =
                 self.read_value(name, running.method(read), read, give_up).await?;
             if text == Value::Nil {
+                running.found(0);
                 return Ok(None);
             }
 

@@ -2,6 +2,7 @@
 
 use std::{
     future::poll_fn,
+    marker::PhantomData,
     ops::ControlFlow,
     pin::{Pin, pin},
     sync::Arc,
@@ -43,7 +44,7 @@ mod recording;
 mod waiting;
 
 /// The state of one call of `single_flight`.
-pub(super) struct FlightCall<'a, T, K, P> {
+pub(super) struct FlightCall<'a, T, E, K, P> {
     pub(super) manager: &'a Arc<Core>,
     pub(super) id: &'a FlightId,
     pub(super) options: &'a SingleFlight<K, P>,
@@ -51,13 +52,10 @@ pub(super) struct FlightCall<'a, T, K, P> {
     pub(super) started: Instant,
     pub(super) deadline: Instant,
     pub(super) settings: Settings,
+    pub(super) error: PhantomData<fn() -> E>,
 }
 
-impl<T, K, P> FlightCall<'_, T, K, P>
-where
-    T: Clone + Send + Sync + 'static,
-    K: Copy,
-{
+impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_, T, E, K, P> {
     /// Whether a shutdown or a drain refuses this call.
     pub(super) fn is_refused(&self) -> bool {
         let manager = self.manager;
@@ -66,13 +64,17 @@ where
 
     /// Waits for the outcome, or for the lead. A repeatable leader may wait for all of `timeout` before
     /// it computes, so its waiters get as long again.
-    pub(super) async fn turn<'c>(&'c self, caller: &'c Caller<'c>) -> Position<'c> {
+    pub(super) async fn turn<'c>(
+        &'c self,
+        caller: &'c Caller<'c>,
+        deadline: Instant,
+    ) -> Position<'c> {
         let driver = &self.manager.driver;
 
         if self.may_compute_alone() {
-            caller.turn(driver, self.deadline + self.settings.timeout, false).await
+            caller.turn(driver, deadline.max(self.deadline + self.settings.timeout), false).await
         } else {
-            caller.turn(driver, self.deadline, true).await
+            caller.turn(driver, deadline, true).await
         }
     }
 
@@ -92,13 +94,10 @@ where
 
     /// Converts the leader's outcome into this caller's result. Returns `None` if there is none for
     /// this caller, or only an error that it does not share.
-    pub(super) fn accept<E>(
+    pub(super) fn accept(
         &self,
         outcome: Option<FlightOutcome>,
-    ) -> Option<Result<T, SingleFlightError<E>>>
-    where
-        P: Failures<E>,
-    {
+    ) -> Option<Result<T, SingleFlightError<E>>> {
         match &outcome? {
             Ok(value) => value.downcast_ref::<T>().cloned().map(Ok),
             Err(error) => P::shared(error).map(|error| Err(SingleFlightError::Compute(error))),
@@ -136,14 +135,11 @@ where
     }
 
     /// Computes, unless the value is recorded.
-    pub(super) async fn lead<E>(
+    pub(super) async fn lead(
         &self,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
-    where
-        P: Failures<E>,
-    {
+    ) -> Result<T, SingleFlightError<E>> {
         if self.plan.local || self.skips_the_server() {
             return self.compute_alone(leader, compute).await;
         }
@@ -195,13 +191,10 @@ where
 
     /// Acquires the lock. The call ends instead if that fails, or if another leader has published
     /// an outcome meanwhile.
-    async fn acquire<E>(
+    async fn acquire(
         &self,
         leader: &Leader<'_>,
-    ) -> ControlFlow<Result<T, SingleFlightError<E>>, UnfencedGuard>
-    where
-        P: Failures<E>,
-    {
+    ) -> ControlFlow<Result<T, SingleFlightError<E>>, UnfencedGuard> {
         let acquiring = race(self.wait_for_lock(leader), leader.value_of_another());
         let acquired = leader.watched(acquiring).await;
         if let Some(outcome) = self.accept(leader.outcome()) {
@@ -246,28 +239,22 @@ where
         }
     }
 
-    async fn compute_under<E>(
+    async fn compute_under(
         &self,
         guard: &UnfencedGuard,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
-    where
-        P: Failures<E>,
-    {
+    ) -> Result<T, SingleFlightError<E>> {
         let computed = hold_computation(guard, compute).await?;
         self.settle(leader, computed)
     }
 
     /// Publishes the computation's result to the waiting callers.
-    pub(super) fn settle<E>(
+    pub(super) fn settle(
         &self,
         leader: Leader<'_>,
         computed: Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
-    where
-        P: Failures<E>,
-    {
+    ) -> Result<T, SingleFlightError<E>> {
         let audience = self.plan.keep.map_or(Audience::Joined, Audience::KeptFor);
 
         match computed {

@@ -13,11 +13,6 @@ pub(crate) async fn share_thread() {
         return coop::consume_budget().await;
     }
 
-    yield_once().await;
-}
-
-/// Lets the other futures and tasks that are ready run first, on any executor.
-pub(crate) async fn yield_once() {
     let mut has_yielded = false;
     poll_fn(|context| {
         if mem::replace(&mut has_yielded, true) {

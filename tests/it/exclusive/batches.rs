@@ -268,7 +268,7 @@ async fn fence_has_the_configured_lifetime() {
     let _alone = locks.acquire(key(200), &FOR_AN_HOUR).await.expect("it is free");
     let _set = locks.acquire_all([201, 202].map(key), &FOR_AN_HOUR).await.expect("they are free");
 
-    server.cli(&["SET", "batch:203", "another library"]);
+    server.cli(&["SET", "batch:203", "another library", "EX", "3600"]);
     locks.force_release(key(203)).await.expect("it is held");
 
     for number in [0, 200, 201, 203] {

@@ -95,9 +95,9 @@ async fn full_server_accepts_a_forced_release() {
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     let writer = locks.acquire("written", &PATIENT).await.expect("it is free");
     let _reader = locks.acquire_read("read", &PATIENT).await.expect("it is free");
-    server.cli(&["SET", "endless", "another library"]);
+    server.cli(&["SET", "foreign", "another library", "EX", "3600"]);
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-    for key in ["written", "read", "endless"] {
+    for key in ["written", "read", "foreign"] {
         let token = locks.force_release(key).await.expect("it frees memory").expect("it is held");
         assert!(token > writer.token());
         assert_eq!(server.cli(&["EXISTS", key]), "0");

@@ -54,6 +54,7 @@ async fn policy_that_evicts_held_locks_is_refused() {
         LockManager::connect(&server.url()).await.expect("it is corrected");
     }
 
+    set_policy(&server, "volatile-lru");
     for value in ["false", "yes"] {
         let url = format!("{}?allow_eviction={value}", server.url());
         assert!(LockManager::connect(&url).await.is_err(), "{value}");

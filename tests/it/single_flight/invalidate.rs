@@ -36,7 +36,8 @@ simulated! {
         computation_that_has_lost_its_lock_records_nothing,
         marker_of_an_unrecordable_value_is_deleted,
         later_caller_elsewhere_gets_a_new_value,
-        other_version_still_records;
+        other_version_still_records,
+        invalidations_add_no_computations;
     each_store: kept_values_are_dropped, earlier_waiter_takes_over_from_a_dropped_leader, later_callers_share_a_new_computation;
     [quorum]: quorum_has_no_record_to_delete;
     alone:
@@ -148,6 +149,23 @@ async fn later_caller_elsewhere_gets_a_new_value(store: TestStore) {
     assert_eq!(sorted(&all(later).await).0, [2; 3]);
     assert_eq!(sorted(&earlier.await.expect("no panic")).0, [1; 2]);
     assert_eq!(value(&here, &work).await, 2);
+}
+
+async fn invalidations_add_no_computations(store: TestStore) {
+    let (locks, work) = (store.manager().await, Work::that_waits());
+    let first = tokio::spawn(calling(&locks, RECORDED, &work));
+    eventually("it computes", || work.begun() == 1).await;
+
+    let mut later = Vec::new();
+    for _ in 0..10 {
+        locks.invalidate("room", &RECORDED).await.expect("no failure");
+        later.push(calling(&locks, RECORDED, &work));
+    }
+    assert_eq!(locks.in_hand().flights, 1, "the later calls share one flight");
+    work.let_go();
+
+    assert_eq!(first.await.expect("no panic").ok(), Some(1));
+    assert_eq!(sorted(&all(later).await).0, [2; 10]);
 }
 
 async fn other_version_still_records(store: TestStore) {

@@ -153,8 +153,10 @@ async fn round_trips_are_those_of_docs() {
         let ranges = server.calls("getrange");
         (server.calls("evalsha") + server.calls("eval") + ranges, server.calls("get") + ranges)
     };
-    assert_eq!(cost(RECORDED, 100).await, (1, 1));
-    assert_eq!(cost(RECORDED.stale(Duration::from_secs(60)), 100).await, (1, 1));
+    assert_eq!(cost(RECORDED, 1).await, (1, 1));
+    // The others have begun after the first caller's read, and share a second one.
+    assert_eq!(cost(RECORDED, 100).await, (2, 2));
+    assert_eq!(cost(RECORDED.stale(Duration::from_secs(60)), 100).await, (2, 2));
 
     server.cli(&["DEL", "room:{room}:result"]);
     // One lookup before the lock and one under it. Recording the value and releasing each read the

@@ -24,6 +24,8 @@ simulated! {
         lagging_replica_repeats_no_work,
         known_size_takes_one_round_trip,
         many_small_values_take_few_round_trips,
+        one_large_value_does_not_slow_its_prefix,
+        hit_behind_another_read_outlasts_a_short_timeout,
         user_with_the_minimal_rights_reads_each_size,
         value_that_outgrows_its_limit_is_read_whole;
 }
@@ -188,6 +190,32 @@ async fn many_small_values_take_few_round_trips() {
 
     let taken = round_trips(for_each(0..1000, |page| read(locks.clone(), page, 100))).await;
     assert!(taken <= 3, "{taken}");
+}
+
+async fn one_large_value_does_not_slow_its_prefix() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+    let locks = connect(&server, link.port()).await;
+    write(locks.clone(), 0, 50_000).await;
+    for_each(1..200, |page| write(locks.clone(), page, 100)).await;
+    read(locks.clone(), 0, 50_000).await;
+
+    // At the limit of the large value, they would take 50.
+    let taken = round_trips(for_each(1..200, |page| read(locks.clone(), page, 100))).await;
+    assert!(taken <= 7, "{taken}");
+}
+
+async fn hit_behind_another_read_outlasts_a_short_timeout() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+    let locks = connect(&server, link.port()).await;
+    write(locks.clone(), 0, 10).await;
+
+    let options = RECORDED.lock(PATIENT.timeout(ROUND_TRIP * 3 / 2));
+    let hit =
+        || locks.single_flight("page:0", &options, async || Err::<String, _>("it is recorded"));
+    let hits = futures_util::future::join_all((0..3).map(|_| hit())).await;
+    assert!(hits.iter().all(Result::is_ok), "{hits:?}");
 }
 
 async fn user_with_the_minimal_rights_reads_each_size() {

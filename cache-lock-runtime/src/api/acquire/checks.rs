@@ -47,13 +47,16 @@ pub(super) fn resolve(
     {
         settings.retain = Duration::ZERO;
 
-        if manager.retain_warning.admit() {
+        if manager.driver.warnings().admit_once("ignored retain", "") {
             log::warn!(%key, "{reason}");
         }
     }
     capabilities.check(&settings)?;
 
-    if settings.fair && !settings.hold_at_least.is_zero() && manager.fair_warning.admit() {
+    if settings.fair
+        && !settings.hold_at_least.is_zero()
+        && manager.driver.warnings().admit_once("fair with hold_at_least", "")
+    {
         log::warn!(%key, "{FAIR_WITH_HOLD_AT_LEAST}");
     }
 
@@ -112,7 +115,7 @@ fn warn_of_doubled_namespace(manager: &Core, key: &LockKey) {
         return;
     }
 
-    if manager.namespace_warning.admit() {
+    if manager.driver.warnings().admit_once("doubled namespace", "") {
         log::warn!(
             warning = warning::SUSPICIOUS_INPUT, %key,
             "the key already begins with the namespace, so it is stored as `{prefix}{key}`, and a \

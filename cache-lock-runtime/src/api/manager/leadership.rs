@@ -10,7 +10,7 @@ use crate::{
         key::LockKey,
         options::{LockOptions, Role, UNLIMITED_WAITERS},
     },
-    util::{clock::Instant, log},
+    util::{clock::Instant, log, warning},
 };
 
 /// The longest pause after a loss. The pause is random, so that candidates do not retry in step. A
@@ -82,7 +82,17 @@ impl LockManager {
     ) -> Result<T, LockError> {
         let key = key.into();
         let options = options.timeout(Duration::MAX).max_waiters(UNLIMITED_WAITERS);
-        let _campaign = self.core.campaigns.begin(&key);
+
+        let candidate = self.core.candidates.admit(&key, 1, Instant::FAR);
+        if candidate.is_none()
+            && self.core.driver.warnings().admit_once("two leaders", key.as_str())
+        {
+            log::warn!(
+                warning = warning::SUSPICIOUS_INPUT, %key,
+                "several calls of `lead` on this manager have the same key, so only one of them runs at \
+                 a time; if they do different work, give each its own key"
+            );
+        }
 
         loop {
             match self.run_as(Role::Term, key.clone(), &options, &mut term).await {

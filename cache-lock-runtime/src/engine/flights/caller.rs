@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     mem,
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
 };
 
@@ -34,7 +34,7 @@ pub(crate) enum Position<'a> {
 
 /// A caller of a flight, from the call to the outcome.
 pub(crate) struct Caller<'a> {
-    pub(super) flights: &'a Flights,
+    pub(super) flights: &'a Arc<Flights>,
     pub(super) flight: Arc<Flight>,
     pub(super) number: CallNumber,
 }
@@ -130,6 +130,7 @@ pub(crate) struct Leader<'a> {
 impl Leader<'_> {
     /// Records that the computation begins, so a timeout is no longer blamed on the server.
     pub(crate) fn begin(&self) {
+        self.caller.flight.has_begun.store(true, Ordering::SeqCst);
         *self.caller.flight.trouble.lock() = None;
     }
 
@@ -207,22 +208,17 @@ impl Leader<'_> {
 
     fn publish(self, outcome: &FlightOutcome, audience: Audience) {
         let Caller { flights, flight, number } = self.caller;
-        let mut table = flights.table.lock();
-        let mut stage = flight.stage.lock();
+        flights.publish(flight, outcome, audience, *number);
+    }
 
-        // Another leader was first. Its outcome stays, and so does the time for which it is kept.
-        if matches!(*stage, Stage::Published(..)) {
-            return;
-        }
+    /// Keeps the lead, and returns a function that publishes the value even if this caller has gone.
+    #[cfg(feature = "serde")]
+    pub(crate) fn publish_later(self, value: SharedValue) -> impl FnOnce(Audience) + use<> {
+        let Caller { flights, flight, number } = self.caller;
+        let (flights, flight, number) = (Arc::clone(flights), Arc::clone(flight), *number);
 
-        *stage = Stage::Published(outcome.clone(), audience);
-        match audience {
-            Audience::KeptFor(time) => table.keep(flight, (Instant::now() + time, *number)),
-            Audience::Joined | Audience::CallsUpTo(_) => table.remove(flight),
-        }
-        drop((stage, table));
-
-        flight.changed.notify();
+        mem::forget(self);
+        move |audience| flights.publish(&flight, &Ok(value), audience, number)
     }
 }
 

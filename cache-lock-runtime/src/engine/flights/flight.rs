@@ -17,7 +17,7 @@
 
 use std::{
     any::Any,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
     task::Wake,
     time::Duration,
 };
@@ -79,6 +79,8 @@ pub(super) enum Stage {
 pub(super) struct Flight {
     pub(super) id: FlightId,
     pub(super) stage: Mutex<Stage>,
+    /// A leader has begun to compute. It stays set, since a flight may have several leaders.
+    pub(super) has_begun: AtomicBool,
     /// Why the last leader failed to acquire the lock. A waiter that times out reports it, since it
     /// would otherwise take an outage for contention. Cleared when a leader acquires the lock.
     pub(super) trouble: Mutex<Option<LockError>>,
@@ -95,6 +97,7 @@ impl Flight {
         Self {
             id,
             stage: Mutex::new(Stage::Vacant { _alarm: None }),
+            has_begun: AtomicBool::new(false),
             trouble: Mutex::default(),
             lead_freed: Notify::new(),
             changed: Signal::default(),

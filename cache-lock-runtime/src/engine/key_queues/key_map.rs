@@ -17,13 +17,14 @@ use std::{
 use super::{expected::Expected, requests::KeyAcquisition};
 use crate::{
     driver::Running,
-    protocol::key_queue::KeyQueue,
+    protocol::key_queue::{KeyQueue, Status},
     types::{key::LockKey, kind::Lane},
     util::{
         clock::Instant,
         mutex::{Mutex, MutexGuard},
         number_hasher::BuildNumberHasher,
         seams::RandomState,
+        signal::Signal,
         timer_queue::TimerId,
     },
 };
@@ -57,7 +58,8 @@ pub(super) struct EntryState {
     pub(super) time: Instant,
     pub(super) request: Option<OpenRequest>,
     pub(super) expected: Expected,
-    pub(super) observers: Option<super::observers::Observers>,
+    /// Wakes the tasks that wait for the status to differ from this one.
+    pub(super) observers: Option<(Status, Arc<Signal>)>,
 }
 
 impl EntryState {

@@ -6,11 +6,7 @@ use super::{KeyQueues, key_map::EntryState};
 use crate::{
     protocol::key_queue::Status,
     types::{key::LockKey, kind::Lane},
-    util::signal::Signal,
 };
-
-/// The tasks that wait for the status to differ from this one.
-pub(super) struct Observers(Status, Arc<Signal>);
 
 impl KeyQueues {
     /// Waits until the queue of an exclusive lock has a wanted status. Returns `None` once it is idle.
@@ -31,8 +27,7 @@ impl KeyQueues {
                 }
 
                 // Created under the key's mutex, so that no event falls between the check and this.
-                let observers =
-                    state.observers.get_or_insert_with(|| Observers(status, Arc::default()));
+                let observers = state.observers.get_or_insert_with(|| (status, Arc::default()));
                 signal = Arc::clone(&observers.1);
                 signal.notified()
             };

@@ -18,11 +18,7 @@ use crate::{
     util::{log, throttle::Kind},
 };
 
-impl<T, K, P> FlightCall<'_, T, K, P>
-where
-    T: Clone + Send + Sync + 'static,
-    K: Copy,
-{
+impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_, T, E, K, P> {
     /// Only the lock can provide a fencing token.
     pub(in crate::single_flight) fn may_compute_alone(&self) -> bool {
         self.options.is_repeatable && !self.settings.fenced && !self.plan.local
@@ -62,15 +58,12 @@ where
     }
 
     /// Returns the outcome of a leader that has not computed, unless it computes alone instead.
-    pub(super) async fn or_compute_alone<E>(
+    pub(super) async fn or_compute_alone(
         &self,
         outcome: Result<T, SingleFlightError<E>>,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
-    where
-        P: Failures<E>,
-    {
+    ) -> Result<T, SingleFlightError<E>> {
         match outcome {
             Err(SingleFlightError::Lock(error)) if self.computes_alone_after(&error) => {
                 self.report(&error);
@@ -100,14 +93,11 @@ where
     }
 
     /// Computes without the lock and the record.
-    pub(super) async fn compute_alone<E>(
+    pub(super) async fn compute_alone(
         &self,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
-    where
-        P: Failures<E>,
-    {
+    ) -> Result<T, SingleFlightError<E>> {
         // A drain may have begun while this caller waited for the lead.
         let is_refused = self.is_refused();
         if is_refused && self.plan.local {

@@ -1,11 +1,11 @@
 //! Computes the value of a recorded flight under its lock, and records it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::{FlightCall, hold_computation};
 use crate::{
     api::{acquire, body::release, guard::UnfencedGuard},
-    engine::flights::{Audience, Leader},
+    engine::flights::{Audience, Leader, SharedValue},
     single_flight::{
         error::SingleFlightError,
         options::Failures,
@@ -17,24 +17,17 @@ use crate::{
     util::{log, throttle::Kind, warning::NOT_RECORDED},
 };
 
-impl<T, K, P> FlightCall<'_, T, K, P>
-where
-    T: Clone + Send + Sync + 'static,
-    K: Copy,
-{
+impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_, T, E, K, P> {
     /// `lookup` is the result of the read under the lock.
-    pub(super) async fn compute_and_record<E>(
+    pub(super) async fn compute_and_record(
         &self,
         record: &ValueRecord<T>,
         guard: UnfencedGuard,
         lookup: Lookup<T>,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>>
-    where
-        P: Failures<E>,
-    {
-        // A dropped request must last until the waiting callers have the value.
+    ) -> Result<T, SingleFlightError<E>> {
+        // Otherwise a dropped request would end during the write, and warn of it.
         let _protected = guard.section.protect();
         let before_computation = self.manager.flights.calls_so_far();
 
@@ -69,25 +62,45 @@ where
         before_computation: Audience,
     ) -> T {
         let before_write = self.manager.flights.calls_so_far();
-        let mut writing = write.start(guard);
+        // A caller that got no value would repeat the work if the write is given up.
+        let after_failure =
+            if self.options.is_repeatable { before_computation } else { Audience::Joined };
 
-        let audience = match leader.watched(writing.first_attempt()).await {
-            Some(Written::Stored) => before_write,
-            Some(Written::Invalidated) => before_computation,
-            _ if self.options.is_repeatable => before_computation,
-            // A caller that got no value would repeat the work if the write is given up.
-            _ => Audience::Joined,
-        };
+        let value = Arc::new(value);
+        let publish = leader.publish_later(Arc::clone(&value) as SharedValue);
+        let writing = write.start(guard, move |written| match written {
+            Some(Written::Stored) => publish(before_write),
+            Some(Written::Invalidated) => publish(before_computation),
+            Some(Written::LockLost) | None => publish(after_failure),
+        });
 
-        let value = leader.publish_value(value, audience);
         writing.finish().await;
-        value
+        Arc::unwrap_or_clone(value)
     }
 
-    /// Returns the write of a value, and logs why if that value cannot be recorded. Work that must
-    /// not be repeated then records that it has run.
+    /// Returns the write of a value. If that cannot be recorded, work that must not be repeated
+    /// records that it has run.
     fn write_of(&self, record: &ValueRecord<T>, value: &T, lookup: &Lookup<T>) -> Option<Write> {
-        let is_repeatable = self.options.is_repeatable;
+        let text = self.text_of(record, value, lookup);
+
+        // The lease is renewed meanwhile, so it is no limit if only this write fails. Work that may be
+        // repeated is not worth keeping the lock for.
+        if self.options.is_repeatable {
+            return Some(self.write(record, text?, Duration::ZERO));
+        }
+        Some(self.write(
+            record,
+            text.unwrap_or_else(|| UNRECORDABLE.to_owned()),
+            self.settings.expire,
+        ))
+    }
+
+    fn write(&self, record: &ValueRecord<T>, text: String, retry_for: Duration) -> Write {
+        Write { name: self.record_name(), text, lifetime: record.lifetime(), retry_for }
+    }
+
+    /// Returns the text of a value's record, or logs why it has none.
+    fn text_of(&self, record: &ValueRecord<T>, value: &T, lookup: &Lookup<T>) -> Option<String> {
         let text = match lookup {
             Lookup::Unreadable(reason) => Err(format!(
                 "the existing record has another type or version ({reason}), and is left alone; set \
@@ -96,18 +109,7 @@ where
             _ => record.text_of(value),
         };
 
-        let text = text.map_or_else(
-            |cause| {
-                self.warn_of_value(&cause);
-                (!is_repeatable).then(|| UNRECORDABLE.to_owned())
-            },
-            Some,
-        )?;
-
-        // The lease is renewed meanwhile, so it is no limit if only this write fails. Work that may be
-        // repeated is not worth keeping the lock for.
-        let retry_for = if is_repeatable { Duration::ZERO } else { self.settings.expire };
-        Some(Write { name: self.record_name(), text, lifetime: record.lifetime(), retry_for })
+        text.inspect_err(|cause| self.warn_of_value(cause)).ok()
     }
 
     fn warn_of_value(&self, cause: &str) {
@@ -125,7 +127,7 @@ where
 
     /// Recomputes a stale value, unless another caller is already doing so. All other callers get
     /// the stale value.
-    pub(super) async fn refresh<E>(
+    pub(super) async fn refresh(
         &self,
         record: &ValueRecord<T>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
@@ -137,10 +139,12 @@ where
         let guard = acquired.inspect_err(|error| self.warn_of_refresh(error)).ok()?;
         let _protected = guard.section.protect();
 
-        let (value, write) = self.refresh_under(record, &guard, compute).await.unzip();
-        match write.flatten() {
-            // The stale value stays if the write fails, so a retry is not worth a delay.
-            Some(write) => Write { retry_for: Duration::ZERO, ..write }.start(guard).finish().await,
+        let (value, text) = self.refresh_under(record, &guard, compute).await.unzip();
+        match text.flatten() {
+            // Without a write the stale value stays, so neither a retry nor a marker is needed.
+            Some(text) => {
+                self.write(record, text, Duration::ZERO).start(guard, drop).finish().await
+            }
             None => drop(release(guard).await),
         }
         value
@@ -155,13 +159,13 @@ where
         }
     }
 
-    /// Returns the recorded value if it is fresh. Otherwise it returns a new one, with its write.
-    async fn refresh_under<E>(
+    /// Returns the recorded value if it is fresh. Otherwise it returns a new one, with its text.
+    async fn refresh_under(
         &self,
         record: &ValueRecord<T>,
         guard: &UnfencedGuard,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Option<(T, Option<Write>)> {
+    ) -> Option<(T, Option<String>)> {
         let read = self.read(record, Some(guard)).await;
         let lookup = read.inspect_err(|error| self.warn_of_read(error)).ok()?;
         if let Lookup::Fresh(found) = lookup {
@@ -177,7 +181,7 @@ where
             return None;
         };
 
-        let write = self.write_of(record, &value, &lookup);
-        Some((value, write))
+        let text = self.text_of(record, &value, &lookup);
+        Some((value, text))
     }
 }

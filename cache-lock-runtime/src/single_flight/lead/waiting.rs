@@ -33,19 +33,12 @@ pub(super) enum Waited<T> {
     FreshValue(Found<T>),
 }
 
-impl<T, K, P> FlightCall<'_, T, K, P>
-where
-    T: Clone + Send + Sync + 'static,
-    K: Copy,
-{
-    pub(super) async fn wait_for_lock_or_value<E>(
+impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_, T, E, K, P> {
+    pub(super) async fn wait_for_lock_or_value(
         &self,
         record: &ValueRecord<T>,
         leader: &Leader<'_>,
-    ) -> ControlFlow<Result<T, SingleFlightError<E>>, Waited<T>>
-    where
-        P: Failures<E>,
-    {
+    ) -> ControlFlow<Result<T, SingleFlightError<E>>, Waited<T>> {
         let mut reading = pin!(leader.watched(self.read_at_hints(record, leader)));
         let mut acquiring = pin!(self.acquire(leader));
         let mut is_reading = true;

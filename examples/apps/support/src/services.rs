@@ -21,7 +21,7 @@ pub const SENT_FOR_LOCKS: Counted = &["eval", "evalsha", "subscribe"];
 /// A configured server cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
-pub struct Unusable(String);
+pub struct Unusable(pub(crate) String);
 
 #[cfg(any(feature = "mongodb", feature = "redis"))]
 pub(crate) fn timeout_message() -> String {

@@ -379,8 +379,8 @@ async fn upsert_inserts_updates_and_rejects_a_stale_holder() {
     in_database(async |database| {
         let items = database.collection::<Document>("items");
         let [older, newer] = holders().await;
-        let (late, current) =
-            (older.fenced(&items).upsert(true), newer.fenced(&items).upsert(true));
+        let [late, current] =
+            [&older, &newer].map(|lock| lock.fenced(&items).unique_key(&["name"]).upsert(true));
         // The second filter has no unique index, so a plain upsert would insert a second document.
         for which in [doc! { "_id": 7 }, doc! { "name": "pen" }] {
             assert!(late.update_one(which.clone(), set(1)).await.expect("the upsert inserts"));

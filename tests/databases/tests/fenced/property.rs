@@ -122,7 +122,7 @@ impl Trial {
             && matches!(outcome, Outcome::Refused(_))
             && self.bare.find_one(write.filter.clone()).await?.is_none();
         let is_miss = outcome == Outcome::Missed || is_refused_upsert;
-        if is_miss && names_bob && !lacks_element(&before[1], self.path) {
+        if is_miss && names_bob && !lacks_place(&before[1], self.path) {
             let raise = doc! { "$set": { self.path: token } };
             self.bare.update_one(doc! { "user": "bob" }, raise).await?;
         }
@@ -239,8 +239,12 @@ fn value_at(document: &Document, path: &str) -> Option<Bson> {
     })
 }
 
-/// Whether the path leads behind the end of an array.
-fn lacks_element(document: &Document, path: &str) -> bool {
+/// Whether the path lacks its parent, or leads behind the end of an array.
+fn lacks_place(document: &Document, path: &str) -> bool {
+    if path.rsplit_once('.').is_some_and(|(parent, _)| value_at(document, parent).is_none()) {
+        return true;
+    }
+
     let Some((array, _)) = path.split_once(".3") else { return false };
     document.get_array(array).is_ok_and(|elements| elements.len() <= 3)
 }

@@ -71,7 +71,7 @@ impl Hotel {
         write: Write,
     ) -> Result<bool, FenceError> {
         let upsert = matches!(write, Write::FindOrInsert(..) | Write::Upsert(..));
-        let rooms = lock.fenced(&self.rooms).upsert(upsert);
+        let rooms = lock.fenced(&self.rooms).unique_key(&["number"]).upsert(upsert);
         let mut rooms = rooms.session(session);
         match write {
             Write::Find(filter, update) | Write::FindOrInsert(filter, update) => {
@@ -247,7 +247,7 @@ async fn update_under_own_fence_is_applied_once() {
     let rooms = lock.fenced(&hotel.rooms).field("about.fence");
     let mut rooms = rooms.session(&mut session);
 
-    let filter = doc! { "guests": "Bob", "about.fence": token };
+    let filter = doc! { "_id": 7, "guests": "Bob", "about.fence": token };
     let update = doc! { "$set": { "guests.$": "Eve" }, "$inc": { "beds": 1 } };
     let updated =
         rooms.find_one_and_update(filter, update).await.expect("the holder is the newest");

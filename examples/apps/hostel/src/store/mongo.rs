@@ -106,7 +106,7 @@ impl Store for MongoStore {
     }
 
     async fn claim_room(&self, lock: &LockGuard, number: u32) -> Result<Option<Room>> {
-        let rooms = lock.fenced(&self.rooms);
+        let rooms = lock.fenced(&self.rooms).unique_key(&["number"]);
         Ok(rooms.find_for_update(room_number(number)).await?)
     }
 
@@ -129,12 +129,22 @@ impl Store for MongoStore {
 
     async fn add_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {
         let add = doc! { "$addToSet": { "occupants": student } };
-        existing(lock.fenced(&self.rooms).update_one(room_number(number), add).await?)
+        existing(
+            lock.fenced(&self.rooms)
+                .unique_key(&["number"])
+                .update_one(room_number(number), add)
+                .await?,
+        )
     }
 
     async fn remove_occupant(&self, lock: &LockGuard, number: u32, student: &str) -> Result<()> {
         let remove = doc! { "$pull": { "occupants": student } };
-        existing(lock.fenced(&self.rooms).update_one(room_number(number), remove).await?)
+        existing(
+            lock.fenced(&self.rooms)
+                .unique_key(&["number"])
+                .update_one(room_number(number), remove)
+                .await?,
+        )
     }
 
     async fn assign(&self, lock: &LockGuard, student: &str, bed: Option<Bed<'_>>) -> Result<bool> {
