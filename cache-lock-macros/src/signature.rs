@@ -4,7 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 use syn::{
     Attribute, FnArg, GenericParam, ImplItemFn, Item, ItemFn, PathSegment, ReturnType, Safety,
-    TraitItemFn, Type, TypeImplTrait,
+    TraitItemFn, Type,
     spanned::Spanned as _,
     visit::{self, Visit},
     visit_mut::{self, VisitMut},
@@ -17,6 +17,7 @@ use crate::{
     errors::Errors,
     guess::Guess,
     marks::{has_lock_key, is_named},
+    types,
 };
 
 /// Parses the annotated function. For any other item, the error says where the attribute belongs.
@@ -276,18 +277,8 @@ fn show(ty: &Type) -> String {
         .fold(text, |text, (spaced, tight)| text.replace(spaced, tight))
 }
 
-fn impl_trait(ty: &Type) -> Option<&TypeImplTrait> {
-    struct FindImplTrait<'a>(Option<&'a TypeImplTrait>);
-
-    impl<'a> Visit<'a> for FindImplTrait<'a> {
-        fn visit_type_impl_trait(&mut self, ty: &'a TypeImplTrait) {
-            self.0.get_or_insert(ty);
-        }
-    }
-
-    let mut find = FindImplTrait(None);
-    find.visit_type(ty);
-    find.0
+fn impl_trait(ty: &Type) -> Option<&Type> {
+    types::nested(ty).into_iter().find(|ty| matches!(ty, Type::ImplTrait(_)))
 }
 
 /// Returns the return type of the signature, or `()` if it has none.

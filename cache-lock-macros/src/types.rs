@@ -1,6 +1,9 @@
 //! Guesses about a type from its spelling, since a macro cannot resolve names.
 
-use syn::{GenericArgument, Pat, PathArguments, PathSegment, Type, TypeInfer, visit::Visit};
+use syn::{
+    GenericArgument, Pat, PathArguments, PathSegment, Type,
+    visit::{self, Visit},
+};
 
 /// A piece of a pattern, and its type.
 pub(crate) struct Part<'a> {
@@ -63,19 +66,28 @@ pub(crate) fn is_map(ty: &Type) -> bool {
     }
 }
 
-/// Whether a part of the type is left to inference.
-pub(crate) fn has_placeholder(ty: &Type) -> bool {
-    struct Search(bool);
+/// Returns the type and all types inside it, in the order of the source. It does not look into an
+/// `impl Trait`.
+pub(crate) fn nested(ty: &Type) -> Vec<&Type> {
+    struct Collect<'a>(Vec<&'a Type>);
 
-    impl Visit<'_> for Search {
-        fn visit_type_infer(&mut self, _: &TypeInfer) {
-            self.0 = true;
+    impl<'a> Visit<'a> for Collect<'a> {
+        fn visit_type(&mut self, ty: &'a Type) {
+            self.0.push(ty);
+            if !matches!(ty, Type::ImplTrait(_)) {
+                visit::visit_type(self, ty);
+            }
         }
     }
 
-    let mut search = Search(false);
-    search.visit_type(ty);
-    search.0
+    let mut collect = Collect(Vec::new());
+    collect.visit_type(ty);
+    collect.0
+}
+
+/// Whether a part of the type is left to inference.
+pub(crate) fn has_placeholder(ty: &Type) -> bool {
+    nested(ty).iter().any(|ty| matches!(ty, Type::Infer(_)))
 }
 
 fn is_one_of(ty: &Type, names: &[&str]) -> bool {

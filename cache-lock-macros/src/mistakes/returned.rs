@@ -1,25 +1,19 @@
 //! Finds a returned `impl Stream` or `impl Future`, whose work would run after the release. The
 //! runtime's `private/returns.rs` finds the types that have a name.
 
-use syn::{TypeImplTrait, TypeParamBound, spanned::Spanned as _, visit::Visit};
+use syn::{Type, TypeParamBound, spanned::Spanned as _};
 
-use crate::{errors::Errors, function::Function, guess::Guess};
+use crate::{errors::Errors, function::Function, guess::Guess, types};
 
 const LAZY_TRAITS: [&str; 7] =
     ["FusedFuture", "FusedStream", "Future", "IntoFuture", "Stream", "TryFuture", "TryStream"];
 
 pub(super) fn check(function: &Function, errors: &mut Errors) {
-    Search { errors }.visit_type(&function.written_returns);
-}
-
-struct Search<'a> {
-    errors: &'a mut Errors,
-}
-
-impl Visit<'_> for Search<'_> {
-    fn visit_type_impl_trait(&mut self, opaque: &TypeImplTrait) {
-        if opaque.bounds.iter().any(is_lazy) {
-            self.errors.guess(
+    for ty in types::nested(&function.written_returns) {
+        if let Type::ImplTrait(opaque) = ty
+            && opaque.bounds.iter().any(is_lazy)
+        {
+            errors.guess(
                 Guess::LazyReturn,
                 opaque.impl_token.span(),
                 "a returned stream or future does its work after the lock is released; collect or await it in the body",

@@ -3,10 +3,8 @@
 use proc_macro2::{Ident, Span};
 use quote::quote;
 use syn::{
-    FnArg, GenericArgument, Pat, PatType, Path, PathArguments, PathSegment, Type, TypePath,
-    ext::IdentExt as _,
-    spanned::Spanned as _,
-    visit::{self, Visit},
+    FnArg, GenericArgument, Pat, PatType, Path, PathArguments, PathSegment, Type,
+    ext::IdentExt as _, spanned::Spanned as _,
 };
 
 use crate::{
@@ -14,6 +12,7 @@ use crate::{
     errors::Errors,
     function::Function,
     guess::Guess,
+    types,
 };
 
 /// The aliases of sqlx, the type of SeaORM, and the session that carries a transaction of MongoDB.
@@ -90,20 +89,10 @@ fn borrows_a_transaction(parameter: &PatType, function: &Function) -> bool {
 }
 
 fn returned_transaction(returns: &Type) -> Option<Span> {
-    struct Search(Option<Span>);
-
-    impl Visit<'_> for Search {
-        fn visit_type_path(&mut self, ty: &TypePath) {
-            if is_transaction(&ty.path) {
-                self.0 = ty.path.segments.last().map(|last| last.ident.span());
-            }
-            visit::visit_type_path(self, ty);
-        }
-    }
-
-    let mut search = Search(None);
-    search.visit_type(returns);
-    search.0
+    types::nested(returns).into_iter().rev().find_map(|ty| match ty {
+        Type::Path(ty) if is_transaction(&ty.path) => Some(ty.path.segments.last()?.ident.span()),
+        _ => None,
+    })
 }
 
 fn is_transaction(path: &Path) -> bool {
