@@ -1,9 +1,9 @@
 //! Checks that the parameters of a function can move into a task. References that are hidden inside
 //! a type are left to rustc.
 
-use syn::{FnArg, GenericArgument, Lifetime, PathArguments, ReceiverKind, Type};
+use syn::{FnArg, GenericArgument, Lifetime, ReceiverKind, Type};
 
-use crate::{args::Args, errors::Errors, function::Function};
+use crate::{args::Args, errors::Errors, function::Function, types};
 
 pub(crate) fn check_on_drop(args: &Args, function: &Function, errors: &mut Errors) {
     if args.finish_on_drop.is_some() && errors.is_empty() {
@@ -48,13 +48,9 @@ fn has_reference(ty: &Type) -> bool {
     match ty {
         Type::Reference(reference) => is_non_static(reference.lifetime.as_ref()),
         Type::Tuple(tuple) => tuple.elems.iter().any(has_reference),
-        Type::Path(path) => path.path.segments.last().is_some_and(|last| {
-            let PathArguments::AngleBracketed(arguments) = &last.arguments else { return false };
-            let mut arguments = arguments.args.iter();
-            arguments
-                .any(|argument| matches!(argument, GenericArgument::Type(ty) if has_reference(ty)))
-        }),
-        _ => false,
+        _ => types::arguments(ty)
+            .iter()
+            .any(|argument| matches!(argument, GenericArgument::Type(ty) if has_reference(ty))),
     }
 }
 

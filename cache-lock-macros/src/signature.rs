@@ -266,7 +266,7 @@ fn is_unit(ty: &Type) -> bool {
 }
 
 fn is_option(ty: &Type) -> bool {
-    matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == "Option"))
+    types::is_one_of(ty, &["Option"])
 }
 
 /// Formats a type without the spaces between its tokens.

@@ -29,11 +29,8 @@ pub(crate) fn parts<'a>(pat: &'a Pat, ty: &'a Type) -> Vec<Part<'a>> {
 pub(crate) fn is_id(ty: &Type) -> bool {
     match ty {
         Type::Reference(reference) => is_id(&reference.elem),
-        Type::Path(path) => path.path.segments.last().is_some_and(|segment| {
-            let name = segment.ident.to_string();
-            name.ends_with("Id") || IDS.contains(&&*name)
-        }),
-        _ => false,
+        _ if is_one_of(ty, &IDS) => true,
+        _ => last_segment(ty).is_some_and(|last| last.ident.to_string().ends_with("Id")),
     }
 }
 
@@ -90,22 +87,26 @@ pub(crate) fn has_placeholder(ty: &Type) -> bool {
     nested(ty).iter().any(|ty| matches!(ty, Type::Infer(_)))
 }
 
-fn is_one_of(ty: &Type, names: &[&str]) -> bool {
+pub(crate) fn is_one_of(ty: &Type, names: &[&str]) -> bool {
     last_segment(ty).is_some_and(|last| names.iter().any(|name| last.ident == name))
 }
 
-fn first_argument(ty: &Type) -> Option<&Type> {
-    let PathArguments::AngleBracketed(arguments) = &last_segment(ty)?.arguments else {
-        return None;
-    };
-
-    match arguments.args.first()? {
+pub(crate) fn first_argument(ty: &Type) -> Option<&Type> {
+    match arguments(ty).first()? {
         GenericArgument::Type(argument) => Some(argument),
         _ => None,
     }
 }
 
-fn last_segment(ty: &Type) -> Option<&PathSegment> {
+/// Returns what stands between the angle brackets after the type's name.
+pub(crate) fn arguments(ty: &Type) -> Vec<&GenericArgument> {
+    match last_segment(ty).map(|last| &last.arguments) {
+        Some(PathArguments::AngleBracketed(arguments)) => arguments.args.iter().collect(),
+        _ => Vec::new(),
+    }
+}
+
+pub(crate) fn last_segment(ty: &Type) -> Option<&PathSegment> {
     let Type::Path(path) = ty else { return None };
     path.path.segments.last()
 }

@@ -2,10 +2,7 @@
 
 use proc_macro2::{Ident, Span};
 use quote::quote;
-use syn::{
-    FnArg, GenericArgument, Pat, PatType, Path, PathArguments, PathSegment, Type,
-    ext::IdentExt as _, spanned::Spanned as _,
-};
+use syn::{FnArg, GenericArgument, Pat, PatType, Type, ext::IdentExt as _, spanned::Spanned as _};
 
 use crate::{
     args::{Args, uses::names_variable},
@@ -81,55 +78,37 @@ fn borrows_a_transaction(parameter: &PatType, function: &Function) -> bool {
         return false;
     }
 
-    let Some(path) = referent(&parameter.ty, false) else { return false };
-    let is_connection =
-        path.segments.last().is_some_and(|last| CONNECTIONS.iter().any(|ty| last.ident == ty));
-
-    is_transaction(path) || (is_connection && NAMES.contains(&&*name))
+    let Some(ty) = referent(&parameter.ty, false) else { return false };
+    is_transaction(ty) || (types::is_one_of(ty, &CONNECTIONS) && NAMES.contains(&&*name))
 }
 
 fn returned_transaction(returns: &Type) -> Option<Span> {
-    types::nested(returns).into_iter().rev().find_map(|ty| match ty {
-        Type::Path(ty) if is_transaction(&ty.path) => Some(ty.path.segments.last()?.ident.span()),
-        _ => None,
-    })
+    let transaction = types::nested(returns).into_iter().rfind(|ty| is_transaction(ty))?;
+    Some(types::last_segment(transaction)?.ident.span())
 }
 
-fn is_transaction(path: &Path) -> bool {
-    let Some(last) = path.segments.last() else { return false };
-    let is_of_driver = DRIVERS.iter().any(|driver| path.segments[0].ident == driver);
+fn is_transaction(ty: &Type) -> bool {
+    let Type::Path(path) = ty else { return false };
+    let is_of_driver = DRIVERS.iter().any(|driver| path.path.segments[0].ident == driver);
 
-    match last.ident.to_string().as_str() {
-        // Without a lifetime or the name of a driver, it is more likely a payment.
-        "Transaction" => has_lifetime(last) || is_of_driver,
-        ty => TRANSACTIONS.contains(&ty),
-    }
+    // Without a lifetime or the name of a driver, a `Transaction` is more likely a payment.
+    types::is_one_of(ty, &TRANSACTIONS)
+        || (types::is_one_of(ty, &["Transaction"]) && (has_lifetime(ty) || is_of_driver))
 }
 
 /// The type behind one or more references. It looks into an `Option`.
-fn referent(ty: &Type, is_borrowed: bool) -> Option<&Path> {
+fn referent(ty: &Type, is_borrowed: bool) -> Option<&Type> {
     match ty {
         Type::Group(group) => referent(&group.elem, is_borrowed),
         Type::Paren(paren) => referent(&paren.elem, is_borrowed),
         Type::Reference(reference) => referent(&reference.elem, true),
-        Type::Path(path) => match in_option(&path.path) {
-            Some(inner) => referent(inner, is_borrowed),
-            None => is_borrowed.then_some(&path.path),
-        },
-        _ => None,
+        _ if types::is_one_of(ty, &["Option"]) => referent(types::first_argument(ty)?, is_borrowed),
+        _ => is_borrowed.then_some(ty),
     }
 }
 
-fn in_option(path: &Path) -> Option<&Type> {
-    let option = path.segments.last().filter(|last| last.ident == "Option")?;
-    let PathArguments::AngleBracketed(arguments) = &option.arguments else { return None };
-    let GenericArgument::Type(inner) = arguments.args.first()? else { return None };
-    Some(inner)
-}
-
-fn has_lifetime(segment: &PathSegment) -> bool {
-    let PathArguments::AngleBracketed(arguments) = &segment.arguments else { return false };
-    matches!(arguments.args.first(), Some(GenericArgument::Lifetime(_)))
+fn has_lifetime(ty: &Type) -> bool {
+    matches!(types::arguments(ty).first(), Some(GenericArgument::Lifetime(_)))
 }
 
 #[cfg(test)]
