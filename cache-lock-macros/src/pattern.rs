@@ -2,7 +2,7 @@
 
 use proc_macro2::Ident;
 use syn::{
-    Attribute, Pat, PatIdent, PatRest, PatWild, Token,
+    Attribute, Pat, PatIdent, Token,
     visit::{self, Visit},
     visit_mut::{self, VisitMut},
 };
@@ -19,20 +19,26 @@ pub(crate) struct Binding {
     pub(crate) is_generated: bool,
 }
 
-/// Returns every name in a pattern, including any that may be a unit struct.
-pub(crate) fn names(pat: &Pat) -> Vec<&PatIdent> {
-    struct Collect<'a>(Vec<&'a PatIdent>);
+/// Returns the pattern and all patterns inside it, in the order of the source.
+fn nested(pat: &Pat) -> Vec<&Pat> {
+    struct Collect<'a>(Vec<&'a Pat>);
 
     impl<'a> Visit<'a> for Collect<'a> {
-        fn visit_pat_ident(&mut self, pat: &'a PatIdent) {
+        fn visit_pat(&mut self, pat: &'a Pat) {
             self.0.push(pat);
-            visit::visit_pat_ident(self, pat);
+            visit::visit_pat(self, pat);
         }
     }
 
     let mut collect = Collect(Vec::new());
     collect.visit_pat(pat);
     collect.0
+}
+
+/// Returns every name in a pattern, including any that may be a unit struct.
+pub(crate) fn names(pat: &Pat) -> Vec<&PatIdent> {
+    let pats = nested(pat).into_iter();
+    pats.filter_map(|pat| if let Pat::Ident(name) = pat { Some(name) } else { None }).collect()
 }
 
 pub(crate) fn bindings(pat: &Pat, attrs: &[Attribute]) -> Vec<Binding> {
@@ -52,30 +58,12 @@ pub(crate) fn bindings(pat: &Pat, attrs: &[Attribute]) -> Vec<Binding> {
 /// Whether the bindings move the whole argument. Parts skipped by `_` and `..` or borrowed by `ref`
 /// stay in the argument.
 pub(crate) fn binds_everything(pat: &Pat) -> bool {
-    struct Leftover(bool);
-
-    impl<'a> Visit<'a> for Leftover {
-        fn visit_pat(&mut self, pat: &'a Pat) {
-            self.0 |= matches!(pat, Pat::Macro(_) | Pat::Verbatim(_));
-            visit::visit_pat(self, pat);
-        }
-
-        fn visit_pat_wild(&mut self, _: &'a PatWild) {
-            self.0 = true;
-        }
-
-        fn visit_pat_rest(&mut self, _: &'a PatRest) {
-            self.0 = true;
-        }
-
-        fn visit_pat_ident(&mut self, pat: &'a PatIdent) {
-            self.0 |= pat.by_ref.is_some() || pat.subpat.is_some() || is_unit_struct(pat);
-        }
-    }
-
-    let mut leftover = Leftover(false);
-    leftover.visit_pat(pat);
-    !leftover.0
+    nested(pat).into_iter().all(|pat| match pat {
+        Pat::Wild(_) | Pat::Rest(_) | Pat::Macro(_) | Pat::Verbatim(_) => false,
+        Pat::Struct(pat) => pat.rest.is_none(),
+        Pat::Ident(pat) => pat.by_ref.is_none() && pat.subpat.is_none() && !is_unit_struct(pat),
+        _ => true,
+    })
 }
 
 /// Removes `mut` from the bindings, since they are mutable only after the move into the body.
