@@ -1,10 +1,9 @@
 //! The arguments `combine`, `combine_at_most` and `fleet`, and those that they exclude.
 
-use proc_macro2::Span;
 use syn::{Expr, ExprLit, Ident, Lit, LitStr, Token, parse::ParseStream, spanned::Spanned as _};
 
 use super::{Args, OrElse, Time, values};
-use crate::{advice::OR_ELSE_PATH, errors::Errors};
+use crate::advice::OR_ELSE_PATH;
 
 /// Parses `combine = ..`.
 pub(super) fn parameter(input: ParseStream<'_>) -> syn::Result<Ident> {
@@ -43,39 +42,31 @@ pub(super) fn fleet(input: ParseStream<'_>) -> syn::Result<LitStr> {
 }
 
 impl Args {
-    /// Reports the first argument that needs `combine` or conflicts with it. Returns true if there
-    /// is none.
-    pub(super) fn check_combine(&self, errors: &mut Errors) -> bool {
-        let Some((span, message)) = self.combine_conflict() else { return true };
-
-        errors.at(span, message);
-        false
-    }
-
-    fn combine_conflict(&self) -> Option<(Span, String)> {
+    /// Returns the error for the first argument that needs `combine` or conflicts with it.
+    pub(super) fn combine_conflict(&self) -> Option<syn::Error> {
         if let Some(cancel) =
             self.cancel_on_drop.or(self.delay_on_drop).filter(|_| self.fleet.is_some())
         {
             let message =
                 "a call with `fleet` cannot be cancelled once it is posted; remove `on_drop`";
-            return Some((cancel, message.to_owned()));
+            return Some(syn::Error::new(cancel, message));
         }
 
         if !self.has_seen("combine") {
             if let Some(name) = &self.fleet {
                 let message = "`fleet` lets the groups of `combine` span processes; add `combine = ..`, or remove it";
-                return Some((name.span(), message.to_owned()));
+                return Some(syn::Error::new(name.span(), message));
             }
 
             let message = "`combine_at_most` limits the groups of `combine`; add `combine = ..`, or remove it";
-            return Some((self.combine_at_most.as_ref()?.span(), message.to_owned()));
+            return Some(syn::Error::new(self.combine_at_most.as_ref()?.span(), message));
         }
 
         if let Some(OrElse::Closure(closure)) = &self.or_else {
             let message = format!(
                 "with `combine`, the arguments move into the group, so `or_else` cannot be a closure; {OR_ELSE_PATH}"
             );
-            return Some((closure.span(), message));
+            return Some(syn::Error::new(closure.span(), message));
         }
 
         let conflicts = [
@@ -101,6 +92,8 @@ impl Args {
 
         // Without `keys`, the function would acquire another lock.
         let choice = if name == "keys" { "`combine`" } else { "one of the two" };
-        Some((span, format!("`{name}` does not work with `combine`, since {why}; remove {choice}")))
+        let message =
+            format!("`{name}` does not work with `combine`, since {why}; remove {choice}");
+        Some(syn::Error::new(span, message))
     }
 }

@@ -1,7 +1,6 @@
 //! The arguments that `exact_key` replaces or excludes.
 
 use super::Args;
-use crate::errors::Errors;
 
 const CONFLICTS: [(&str, &str); 4] = [
     (
@@ -23,14 +22,10 @@ const CONFLICTS: [(&str, &str); 4] = [
 ];
 
 impl Args {
-    /// Reports the first argument that conflicts with `exact_key`. Returns true if there is none.
-    pub(super) fn check_exact_key(&self, errors: &mut Errors) -> bool {
-        let Some(key) = &self.exact_key else { return true };
-        let Some((_, message)) = CONFLICTS.iter().find(|(name, _)| self.has_seen(name)) else {
-            return true;
-        };
-
-        errors.on(key, message);
-        false
+    /// Returns the error for the first argument that conflicts with `exact_key`.
+    pub(super) fn exact_key_conflict(&self) -> Option<syn::Error> {
+        let key = self.exact_key.as_ref()?;
+        let (_, message) = CONFLICTS.iter().find(|(name, _)| self.has_seen(name))?;
+        Some(syn::Error::new_spanned(key, message))
     }
 }

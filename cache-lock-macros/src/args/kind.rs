@@ -1,10 +1,8 @@
 //! The arguments that choose the kind of lock, and those that they exclude.
 
-use proc_macro2::Span;
 use syn::{Expr, ExprLit, ExprUnary, Lit, UnOp, parse::ParseStream, spanned::Spanned as _};
 
 use super::{Args, Time, values};
-use crate::errors::Errors;
 
 /// Parses `permits = ..`. A value that is not a literal is checked at run time.
 pub(super) fn permits(input: ParseStream<'_>) -> syn::Result<Expr> {
@@ -22,26 +20,19 @@ pub(super) fn permits(input: ParseStream<'_>) -> syn::Result<Expr> {
 }
 
 impl Args {
-    /// Reports the first argument that conflicts with the kind of lock. Returns true if there is
-    /// none.
-    pub(super) fn check_kind(&self, errors: &mut Errors) -> bool {
-        let Some((span, message)) = self.conflict() else { return true };
-
-        errors.at(span, message);
-        false
-    }
-
-    fn conflict(&self) -> Option<(Span, String)> {
+    /// Returns the error for the first argument that conflicts with the kind of lock.
+    pub(super) fn kind_conflict(&self) -> Option<syn::Error> {
         let shared = match (self.read, &self.permits) {
             (Some(read), Some(_)) => {
                 let message = "`read` admits any number of callers, but `permits` limits them; remove one of the two";
-                return Some((read, message.to_owned()));
+                return Some(syn::Error::new(read, message));
             }
             (Some(_), None) => "read",
             (None, Some(_)) => "permits",
             (None, None) => {
                 let message = "a lock set cannot be `reentrant`; remove `reentrant`";
-                return Some((self.reentrant.filter(|_| self.keys.is_some())?, message.to_owned()));
+                let reentrant = self.reentrant.filter(|_| self.keys.is_some())?;
+                return Some(syn::Error::new(reentrant, message));
             }
         };
 
@@ -56,6 +47,8 @@ impl Args {
 
         // Without `keys`, the function would acquire another lock.
         let choice = if name == "keys" { String::new() } else { format!("`{name}` or ") };
-        Some((span, format!("`{name}` applies only to exclusive locks; remove {choice}`{shared}`")))
+        let message =
+            format!("`{name}` applies only to exclusive locks; remove {choice}`{shared}`");
+        Some(syn::Error::new(span, message))
     }
 }
