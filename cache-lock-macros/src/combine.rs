@@ -11,7 +11,7 @@ use crate::{
     errors::Errors,
     function::Function,
     owned, pattern,
-    scope::{Part, Value},
+    scope::{self, Part},
     suggest,
 };
 
@@ -36,7 +36,7 @@ pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut
         );
     }
 
-    if let Some(value) = key_values(key).find(|value| value.root == name) {
+    if let Some(value) = scope::values(key).find(|value| value.root == name) {
         return errors.at(value.span, format!("`{name}` holds the items of many callers, so it cannot be in the key; remove it from the key"));
     }
 
@@ -65,7 +65,8 @@ fn check_input(input: &FnArg, is_shared: bool, items: &str, key: &[Part], errors
         return;
     }
 
-    let is_in_key = |name: &str| key_values(key).any(|value| value.is_whole && value.root == name);
+    let is_in_key =
+        |name: &str| scope::values(key).any(|value| value.is_whole && value.root == name);
     let Some(other) = names.iter().find(|name| !is_in_key(name)) else { return };
 
     let choices = match input {
@@ -85,11 +86,4 @@ fn names_of(input: &FnArg) -> Vec<String> {
 
     let bindings = pattern::bindings(&typed.pat, &[]);
     bindings.iter().map(|binding| binding.name.unraw().to_string()).collect()
-}
-
-fn key_values(key: &[Part]) -> impl Iterator<Item = &Value> {
-    key.iter().filter_map(|part| match part {
-        Part::Value(value) => Some(value),
-        Part::Text(_) => None,
-    })
 }

@@ -48,6 +48,14 @@ impl Value {
     }
 }
 
+/// Returns what fills the placeholders of a key.
+pub(crate) fn values(key: &[Part]) -> impl Iterator<Item = &Value> {
+    key.iter().filter_map(|part| match part {
+        Part::Value(value) => Some(value),
+        Part::Text(_) => None,
+    })
+}
+
 /// Resolves the parts of the key after its prefix. A name that is not in scope is an error.
 pub(crate) fn key(args: &Args, function: &Function, errors: &mut Errors) -> Vec<Part> {
     let mut parts = match &args.key {

@@ -5,11 +5,7 @@ use quote::{ToTokens as _, quote_spanned};
 use syn::{Stmt, ext::IdentExt as _};
 
 use super::Expansion;
-use crate::{
-    key,
-    pattern::Binding,
-    scope::{self, Part},
-};
+use crate::{key, pattern::Binding, scope};
 
 impl Expansion<'_> {
     /// Declares the reference to the guard that the body receives.
@@ -142,10 +138,7 @@ impl Expansion<'_> {
     /// Whether the attribute uses the parameter, so that rustc must not report it as unused.
     fn is_used_outside(&self, name: &Ident) -> bool {
         let expressions = self.args.expressions().map(|tokens| self.expression(&tokens));
-        let values = self.key.iter().filter_map(|part| match part {
-            Part::Value(value) => Some(value.expression.clone()),
-            Part::Text(_) => None,
-        });
+        let values = scope::values(self.key).map(|value| value.expression.clone());
 
         let is_in_format_string = |tokens: &TokenStream| {
             key::names_in_braces(&tokens.to_string()).any(|captured| name.unraw() == captured)
