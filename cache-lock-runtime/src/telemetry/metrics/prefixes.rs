@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
     sync::{
         OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -28,6 +27,7 @@ pub(crate) struct Prefix(usize);
 
 /// A value for each prefix. It is read for each lock, so a look-up takes no lock and allocates
 /// nothing. Prefixes are added and never removed.
+#[derive(Debug)]
 pub(super) struct Prefixes<T> {
     /// A hash table with linear probing. The last slot is for [`OTHER`].
     places: Box<[OnceLock<Known<T>>]>,
@@ -97,13 +97,6 @@ impl<T> Prefixes<T> {
 /// Reserves room for one more prefix. Returns false if none is left.
 fn reserve(room: &AtomicUsize) -> bool {
     room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
-}
-
-impl<T> fmt::Debug for Prefixes<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.places.iter().filter_map(|place| place.get().map(|(name, _)| name));
-        f.debug_set().entries(names).finish()
-    }
 }
 
 /// Hashes only the length and three bytes. Few prefixes collide, and probing handles those.

@@ -25,6 +25,7 @@ pub(crate) struct LockMetrics {
 
 /// The metrics of one prefix. All are registered with the first lock, so that the first loss shows
 /// as an increase.
+#[derive(Debug)]
 struct PrefixMetrics {
     acquired: Counter,
     contended: Counter,
