@@ -8,14 +8,7 @@ mod prefixes;
 #[cfg(feature = "metrics")]
 mod recorded;
 
-#[cfg(all(feature = "redis", not(feature = "metrics")))]
-pub(crate) use self::off::ConnectionMetrics;
 #[cfg(not(feature = "metrics"))]
-pub(crate) use self::off::{Counted, LockMetrics, Prefix};
-#[cfg(all(feature = "redis", feature = "metrics"))]
-pub(crate) use self::recorded::ConnectionMetrics;
+pub(crate) use self::off::*;
 #[cfg(feature = "metrics")]
-pub(crate) use self::{
-    prefixes::Prefix,
-    recorded::{Counted, LockMetrics},
-};
+pub(crate) use self::{prefixes::Prefix, recorded::*};
