@@ -67,14 +67,11 @@ enum WaiterState {
 }
 
 impl WaiterState {
-    /// Moves the outcome out, if there is one.
-    fn take_outcome(&mut self) -> Option<Result<Arc<Lease>, Refusal>> {
+    /// Ends the wait, and moves the outcome out if there is one.
+    fn finish(&mut self) -> Option<Result<Arc<Lease>, Refusal>> {
         match mem::replace(self, Self::Done) {
             Self::Resolved(outcome) => Some(outcome),
-            other => {
-                *self = other;
-                None
-            }
+            Self::Waiting(_) | Self::Done => None,
         }
     }
 }
@@ -138,10 +135,7 @@ impl Waiter {
     /// Records that the future was dropped. Returns a lease that was handed to the waiter and not
     /// taken.
     pub(crate) fn leave(&self) -> Option<Arc<Lease>> {
-        match mem::replace(&mut *self.state.lock(), WaiterState::Done) {
-            WaiterState::Resolved(outcome) => outcome.ok(),
-            WaiterState::Waiting(_) | WaiterState::Done => None,
-        }
+        self.state.lock().finish()?.ok()
     }
 
     /// Takes an offered lease back, unless the future has taken it. The waiter then waits again, or
@@ -182,7 +176,7 @@ impl Waiter {
             return None;
         }
 
-        state.take_outcome()?.ok()
+        state.finish()?.ok()
     }
 
     /// Whether the waiter was handed a lease or refused.
@@ -231,7 +225,7 @@ impl Waiter {
             return Poll::Pending;
         }
 
-        state.take_outcome().map_or(Poll::Pending, Poll::Ready)
+        state.finish().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
