@@ -1,6 +1,6 @@
 //! The arguments `combine`, `combine_at_most` and `fleet`, and those that they exclude.
 
-use syn::{Expr, ExprLit, Ident, Lit, LitStr, Token, parse::ParseStream, spanned::Spanned as _};
+use syn::{Expr, Ident, LitStr, Token, parse::ParseStream, spanned::Spanned as _};
 
 use super::{Args, OrElse, Time, values};
 use crate::advice::OR_ELSE_PATH;
@@ -13,19 +13,11 @@ pub(super) fn parameter(input: ParseStream<'_>) -> syn::Result<Ident> {
     name.ok_or_else(|| syn::Error::new(span, expected))
 }
 
-/// Parses `combine_at_most = ..`. The value of a constant is unknown here, so the expansion checks
-/// it.
+/// Parses `combine_at_most = ..`.
 pub(super) fn at_most(input: ParseStream<'_>) -> syn::Result<Expr> {
     let expected = "`combine_at_most` must be a positive number or a constant, such as `combine_at_most = 100`";
     let most = values::expression("combine_at_most", input, expected)?;
-
-    let is_valid = match &most {
-        Expr::Lit(ExprLit { lit: Lit::Int(number), .. }) => {
-            number.base10_parse().is_ok_and(|items: usize| items > 0)
-        }
-        other => matches!(other, Expr::Path(_)),
-    };
-    if is_valid { Ok(most) } else { Err(syn::Error::new_spanned(most, expected)) }
+    values::count(most, usize::MAX, expected)
 }
 
 /// Parses `fleet = ".."`. The characters are restricted because the name becomes part of a Redis

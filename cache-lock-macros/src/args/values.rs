@@ -297,6 +297,18 @@ pub(super) fn expression(name: &str, input: ParseStream<'_>, expected: &str) -> 
     Err(syn::Error::new(text.span(), message))
 }
 
+/// Accepts a number from 1 to `most`, or a constant. The value of a constant is unknown here, so the
+/// expansion checks it.
+pub(super) fn count(value: Expr, most: usize, expected: &str) -> syn::Result<Expr> {
+    let is_valid = match &value {
+        Expr::Lit(ExprLit { lit: Lit::Int(number), .. }) => {
+            number.base10_parse().is_ok_and(|number| (1..=most).contains(&number))
+        }
+        other => matches!(other, Expr::Path(_)),
+    };
+    if is_valid { Ok(value) } else { Err(syn::Error::new_spanned(value, expected)) }
+}
+
 pub(super) fn crate_path(input: ParseStream<'_>) -> syn::Result<Path> {
     let expected = "`crate` must be the path of the cache-lock crate, without quotes, as in `crate = my_crate::cache_lock`";
     let span = input.span();
