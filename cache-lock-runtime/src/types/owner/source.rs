@@ -98,8 +98,7 @@ impl TokenSource {
 
     /// Creates a token that has never been used.
     pub(crate) fn next_with(&self, purpose: Purpose, timing: Timing) -> OwnerToken {
-        let is_silent = self.register.silent.load(Ordering::Relaxed) != 0;
-        let prefix = if is_silent { SILENT } else { NOTIFYING };
+        let prefix = if self.is_silent() { SILENT } else { NOTIFYING };
         self.next_with_prefix(prefix, purpose, timing)
     }
 
@@ -183,7 +182,6 @@ impl TokenSource {
         }
     }
 
-    #[cfg(feature = "redis")]
     pub(crate) fn is_silent(&self) -> bool {
         self.register.silent.load(Ordering::Relaxed) != 0
     }
