@@ -296,7 +296,7 @@ impl Operator for RedisStore {
             if str::from_utf8(token).is_ok_and(is_vote) {
                 let message = "the lock is held on a quorum, and its holder would restore the record on this server; \
                                release it through the quorum's URL";
-                return Err(BackendError::new(BackendErrorKind::Configuration, message));
+                return Err(BackendError::configuration(message));
             }
 
             let call = Call::force(key, token, self.nodes.first.server.settings.fence_lifetime);

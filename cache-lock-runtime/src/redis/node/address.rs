@@ -32,7 +32,7 @@ impl Address {
         #[cfg(not(feature = "tls-no-provider"))]
         if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
             let message = "the URL asks for TLS; build cache-lock with the feature `tls`";
-            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+            return Err(BackendError::configuration(message));
         }
 
         let mut address = Self {
@@ -49,7 +49,7 @@ impl Address {
         if address.host().is_some_and(is_percent_encoded) {
             let message = "the URL's host contains a `%`; encode only the user and the password, \
                            and not the `:` and `@` of `USER:PASSWORD@host`";
-            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+            return Err(BackendError::configuration(message));
         }
 
         // Such a host is never reached, and its lookup must not carry a password.
@@ -63,7 +63,7 @@ impl Address {
         if settings.has_tls() && matches!(address.info.addr(), ConnectionAddr::Tcp(..)) {
             let message = "there are TLS settings, but the URL would send all traffic and any password in \
                            clear text; start it with `rediss`, or remove the TLS settings";
-            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+            return Err(BackendError::configuration(message));
         }
 
         Ok(address)

@@ -55,7 +55,7 @@ impl Link {
             "this endpoint does not run scripts with several keys, which locks need ({why}); \
              connect directly to the server instead of its proxy"
         );
-        Err(BackendError::new(BackendErrorKind::Configuration, message))
+        Err(BackendError::configuration(&message))
     }
 
     /// Returns why a script with two keys has failed, unless the failure has another known cause.

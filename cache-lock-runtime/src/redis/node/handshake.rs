@@ -205,7 +205,7 @@ fn of_select(error: RedisError) -> BackendError {
         }
         Some("ERR") if !says(&error, "max number of clients") => {
             let message = format!("the server does not have the selected database ({detail})");
-            BackendError::new(BackendErrorKind::Configuration, message)
+            BackendError::configuration(&message)
         }
         // BUSY, LOADING and NOAUTH say nothing about the database.
         _ => greeting::refusal(error),

@@ -123,8 +123,7 @@ impl Register {
     }
 
     fn admit(&self, server: usize, info: &InfoDict) -> Result<(), BackendError> {
-        let refused =
-            |message: String| Err(BackendError::new(BackendErrorKind::Configuration, message));
+        let refused = |message: &str| Err(BackendError::configuration(message));
 
         let mut servers = self.servers.lock();
         servers[server].is_waiting = false;
@@ -135,21 +134,21 @@ impl Register {
         let mode = info.get::<String>("redis_mode").or_else(|| info.get("server_mode"));
         if let Some(mode @ ("cluster" | "sentinel")) = mode.as_deref() {
             servers[server].is_misnamed = true;
-            return refused(format!(
+            return refused(&format!(
                 "the server runs in {mode} mode; a quorum needs independent servers without failover"
             ));
         }
 
         if info.get::<String>("role").is_some_and(|role| role != "master") {
-            return refused(
-                "the server is a replica; a quorum needs independent servers".to_owned(),
-            );
+            return refused("the server is a replica; a quorum needs independent servers");
         }
 
         let run_id = info.get::<String>("run_id");
         let uptime = info.get::<i64>("uptime_in_seconds");
         let (Some(run_id), Some(uptime)) = (run_id, uptime) else {
-            return refused("`INFO` lacks `run_id` or `uptime_in_seconds`, which a quorum needs; connect without a proxy".to_owned());
+            return refused(
+                "`INFO` lacks `run_id` or `uptime_in_seconds`, which a quorum needs; connect without a proxy",
+            );
         };
 
         let is_same = |(number, other): &(usize, &Registered)| {
@@ -165,7 +164,7 @@ impl Register {
             if let Some(old_id) = &mut servers[server].run_id {
                 old_id.clear();
             }
-            return refused(message);
+            return refused(&message);
         }
 
         let now = Instant::now();

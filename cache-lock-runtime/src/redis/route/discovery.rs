@@ -47,10 +47,9 @@ pub(super) enum NoTopology {
 impl NoTopology {
     pub(super) fn into_error(self) -> BackendError {
         match self {
-            Self::Standalone => BackendError::new(
-                BackendErrorKind::Configuration,
-                "the server is not a cluster; write `redis://`",
-            ),
+            Self::Standalone => {
+                BackendError::configuration("the server is not a cluster; write `redis://`")
+            }
             Self::NoSlots => BackendError::new(
                 BackendErrorKind::Unavailable,
                 "no node of the cluster has any slots",

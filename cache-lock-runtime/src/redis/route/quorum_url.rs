@@ -9,10 +9,7 @@ use super::{
 };
 use crate::{
     redis::node::{address::Address, settings::RedisSettings},
-    types::{
-        duration::parse_duration,
-        error::{BackendError, BackendErrorKind},
-    },
+    types::{duration::parse_duration, error::BackendError},
 };
 
 /// No lease may be longer than this, so it equals the default `expire`. With less, the default
@@ -74,7 +71,7 @@ impl QuorumServers {
                     })?;
                     let earlier = restart_wait.replace(wait);
                     if earlier.is_some_and(|earlier| earlier != wait) {
-                        return Err(invalid(
+                        return Err(BackendError::configuration(
                             "`restart_wait` is set twice, with different values; set it only in the URL",
                         ));
                     }
@@ -110,14 +107,14 @@ impl QuorumServers {
         settings: &RedisSettings,
     ) -> Result<Self, BackendError> {
         if addresses.len() < 2 {
-            return Err(invalid(
+            return Err(BackendError::configuration(
                 "a quorum needs at least two servers, and three to survive a failure; for one server, use its `redis://` URL",
             ));
         }
 
         for (position, address) in addresses.iter().enumerate() {
             if addresses[..position].iter().any(|earlier| earlier.is_same(address)) {
-                return Err(invalid(&format!(
+                return Err(BackendError::configuration(&format!(
                     "{} is listed twice; a quorum needs independent servers",
                     address.name()
                 )));
@@ -135,7 +132,7 @@ impl QuorumServers {
 /// Reads one of the URLs that were passed to `connect_quorum`.
 fn address_of_one(url: &str, settings: &RedisSettings) -> Result<Address, BackendError> {
     if url.contains(QUORUM) {
-        return Err(invalid(
+        return Err(BackendError::configuration(
             "`connect_quorum` takes one URL for each server; pass a quorum's URL to `connect`",
         ));
     }
@@ -145,25 +142,21 @@ fn address_of_one(url: &str, settings: &RedisSettings) -> Result<Address, Backen
     let query = Query::of(&normalized);
 
     if query.get("restart_wait").is_some() {
-        return Err(invalid(
+        return Err(BackendError::configuration(
             "`restart_wait` does not belong in the URL of one server; use `LockManagerBuilder::restart_wait`",
         ));
     }
     if sentinels.is_some() || !seeds.is_empty() {
-        return Err(invalid(
+        return Err(BackendError::configuration(
             "each URL of a quorum must name one independent server, without Sentinel or a cluster",
         ));
     }
 
     if endpoint.sharded == Some(true) {
-        return Err(invalid(
+        return Err(BackendError::configuration(
             "a quorum needs each server directly, and not a sharding proxy. If this is one server, remove `sharded`, which keeps the present locks. Otherwise stop the old processes before you change the servers",
         ));
     }
 
     Ok(endpoint.address)
-}
-
-fn invalid(message: &str) -> BackendError {
-    BackendError::new(BackendErrorKind::Configuration, message)
 }

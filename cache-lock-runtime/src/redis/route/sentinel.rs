@@ -524,7 +524,7 @@ fn of_sentinel(error: RedisError, service: &str) -> BackendError {
         let message = format!(
             "the sentinels do not know the service `{service}`; set `sentinelServiceName` to the name in their `sentinel monitor`"
         );
-        return BackendError::new(BackendErrorKind::Configuration, message);
+        return BackendError::configuration(&message);
     }
 
     if is_unknown_command(&error) {
@@ -551,5 +551,5 @@ fn silent() -> BackendError {
 
 fn unreadable_reply() -> BackendError {
     let message = "this endpoint is not a sentinel; use the sentinels' ports in the URL";
-    BackendError::new(BackendErrorKind::Configuration, message)
+    BackendError::configuration(message)
 }

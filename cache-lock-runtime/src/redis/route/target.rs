@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     redis::node::{address::Address, server::Endpoint, settings::RedisSettings},
-    types::error::{BackendError, BackendErrorKind},
+    types::error::BackendError,
 };
 
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ impl Target<'_> {
             matches!(&servers, Servers::Single(parsed) if parsed.endpoint.sharded == Some(true));
         if settings.sharded == Some(true) && !is_sharded {
             let message = "`sharded` is for the address of a proxy; remove it with Sentinel, seeds or a quorum";
-            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+            return Err(BackendError::configuration(message));
         }
 
         Ok(servers)
@@ -76,7 +76,7 @@ impl Target<'_> {
         if has_tls_settings && !settings.has_tls() {
             let message = "the client has TLS settings, which redis-rs does not reveal; pass them to \
                            `LockManagerBuilder::tls`, which needs the feature `tls`";
-            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+            return Err(BackendError::configuration(message));
         }
 
         // RESP2 is the default of redis-rs, so it is no sign that the server lacks RESP3. The

@@ -5,7 +5,7 @@
 use redis::RedisError;
 use url::{ParseError, Url};
 
-use crate::types::error::{BackendError, BackendErrorKind};
+use crate::types::error::BackendError;
 
 const SCHEMES: [&str; 13] = [
     "redis",
@@ -37,7 +37,7 @@ pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
     };
 
     let message = format!("{shown} cannot be read as a Redis URL ({why}); {}", hint(scheme));
-    BackendError::new(BackendErrorKind::Configuration, message)
+    BackendError::configuration(&message)
 }
 
 fn hint(scheme: &str) -> &'static str {

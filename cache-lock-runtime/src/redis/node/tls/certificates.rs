@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     redis::node::tls_config::{Pem, TlsConfig},
-    types::error::{BackendError, BackendErrorKind},
+    types::error::BackendError,
 };
 
 /// The parser's own errors quote their input, which may be a key.
@@ -78,7 +78,7 @@ impl Text {
         };
         let bytes = bytes.map_err(|error| {
             let message = format!("the TLS {name} cannot be read: {error}");
-            BackendError::new(BackendErrorKind::Configuration, message)
+            BackendError::configuration(&message)
         })?;
 
         // An editor may put a byte order mark before a file, and a bundle may consist of several
@@ -169,11 +169,11 @@ fn provider() -> Result<Arc<CryptoProvider>, BackendError> {
     provider.ok_or_else(|| {
         let message = "TLS needs a crypto provider; call `CryptoProvider::install_default` before you \
                        create the manager, or build cache-lock with the feature `tls`";
-        BackendError::new(BackendErrorKind::Configuration, message)
+        BackendError::configuration(message)
     })
 }
 
 pub(super) fn invalid(what: &str, error: impl fmt::Display) -> BackendError {
     let message = format!("the TLS {what} is invalid: {error}");
-    BackendError::new(BackendErrorKind::Configuration, message)
+    BackendError::configuration(&message)
 }
