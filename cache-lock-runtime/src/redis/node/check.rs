@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use redis::cmd;
 
-use super::{failure::Failure, link::Link};
+use super::{
+    failure::{Failure, with_hint},
+    link::Link,
+};
 use crate::{
     types::error::{BackendError, BackendErrorKind},
     util::clock::Instant,
@@ -44,9 +47,8 @@ impl Link {
             Ok(_) => {}
             Err(Failure::Refused(error)) if !error.is_transient() => {}
             Err(failure) => {
-                let error = failure.into_error();
-                let message = format!("{error}; the server behind this address may be down");
-                return Err(BackendError::new(error.kind(), message));
+                let hint = "the server behind this address may be down";
+                return Err(with_hint(&failure.into_error(), hint));
             }
         }
 

@@ -6,7 +6,7 @@ use super::{
     address::Address,
     connection::Connection,
     credentials::Credentials,
-    failure::{self, describe, is_over},
+    failure::{self, describe, is_over, with_hint},
     greeting,
     settings::RedisSettings,
 };
@@ -186,7 +186,7 @@ impl HandshakeError {
                     }
                     false => return error,
                 };
-                BackendError::new(error.kind(), format!("{error}; {hint}"))
+                with_hint(&error, hint)
             }
             Self::Hello(error) | Self::Other(error) => greeting::refusal(error),
         }
@@ -217,10 +217,7 @@ pub(super) fn with_tls_hint(error: BackendError, address: &Address) -> BackendEr
     if !matches!(address.info.addr(), ConnectionAddr::Tcp(..)) {
         return error;
     }
-    BackendError::new(
-        error.kind(),
-        format!("{error}; the port may expect TLS, for which the URL starts with `rediss://`"),
-    )
+    with_hint(&error, "the port may expect TLS, for which the URL starts with `rediss://`")
 }
 
 #[cfg(test)]

@@ -44,8 +44,8 @@ use crate::{
     redis::node::{
         address::{Address, redacted},
         connection::Connection,
-        failure::{describe, is_unknown_command},
-        handshake::{self, Dialect, HandshakeError, Names},
+        failure::{describe, is_unknown_command, with_hint},
+        handshake::{self, Dialect, HandshakeError, Names, TRAILING_SPACE},
         server::{Failover, Session},
         settings::RedisSettings,
     },
@@ -258,13 +258,10 @@ impl Sentinels {
             let password = self.sentinels[number].info.redis_settings().password();
             let error = of_sentinel(error, &self.service);
 
-            match password.is_some_and(|password| password.ends_with(char::is_whitespace)) {
-                true if error.kind() == BackendErrorKind::Denied => BackendError::new(
-                    error.kind(),
-                    format!("{error}; {}", handshake::TRAILING_SPACE),
-                ),
-                _ => error,
-            }
+            let has_space =
+                password.is_some_and(|password| password.ends_with(char::is_whitespace));
+            let is_denied = error.kind() == BackendErrorKind::Denied;
+            if has_space && is_denied { with_hint(&error, TRAILING_SPACE) } else { error }
         })?;
         let mut listener = Listener { number, connection, has_news: false };
 

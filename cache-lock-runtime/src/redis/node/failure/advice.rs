@@ -123,6 +123,11 @@ const NO_PASSWORD: &str = "the server requires a password; add it to the URL as 
                            `redis://:PASSWORD@host`, with the colon, or as \
                            `redis://USER:PASSWORD@host`";
 
+/// Appends advice to an error's message. The error keeps its kind, but not its source.
+pub(crate) fn with_hint(error: &BackendError, hint: &str) -> BackendError {
+    BackendError::new(error.kind(), format!("{error}; {hint}"))
+}
+
 pub(crate) fn unexpected(value: &Value) -> BackendError {
     let message = format!("unexpected response to a lock script: {value:?}");
     BackendError::new(BackendErrorKind::Unavailable, message)
