@@ -71,33 +71,27 @@ pub(crate) async fn open(
         connection.send(command);
     }
 
-    let mut login_refusal = None;
     if login.is_some() {
-        let reply = connection.reply().await;
-        connection.hello = reply.as_ref().ok().filter(|_| dialect == Dialect::Resp3).cloned();
-        login_refusal = failure::refusal(reply)?;
+        match connection.reply().await {
+            Ok(reply) => connection.hello = (dialect == Dialect::Resp3).then_some(reply),
+            Err(error) if is_over(&error) => return Err(HandshakeError::Other(error)),
+            Err(error) if dialect == Dialect::Resp3 && concerns_hello(&error) => {
+                return Err(HandshakeError::Hello(error));
+            }
+            // A proxy that knows only the form of AUTH without a user.
+            Err(error) if says(&error, "wrong number of arguments") => {
+                let password = credentials.and_then(Credentials::without_user).ok_or(error)?;
+                let again = open(address, dialect, Some(&password), settings, naming, on_accept);
+                return Box::pin(again).await;
+            }
+            Err(error) => return Err(HandshakeError::Other(error)),
+        }
     }
-    let select_refusal = if select.is_some() && login_refusal.is_none() {
-        failure::refusal(connection.reply().await)?
-    } else {
-        None
-    };
 
-    match (login_refusal, select_refusal) {
-        (Some(error), _) if dialect == Dialect::Resp3 && concerns_hello(&error) => {
-            return Err(HandshakeError::Hello(error));
-        }
-        // A proxy that knows only the form of AUTH without a user.
-        (Some(error), _) if says(&error, "wrong number of arguments") => {
-            let Some(password) = credentials.and_then(Credentials::without_user) else {
-                return Err(HandshakeError::Other(error));
-            };
-            let again = open(address, dialect, Some(&password), settings, naming, on_accept);
-            return Box::pin(again).await;
-        }
-        (Some(error), _) => return Err(HandshakeError::Other(error)),
-        (None, Some(error)) => return Err(HandshakeError::Select(error)),
-        (None, None) => {}
+    if select.is_some()
+        && let Some(error) = failure::refusal(connection.reply().await)?
+    {
+        return Err(HandshakeError::Select(error));
     }
 
     // The server need not accept the names.
@@ -155,11 +149,8 @@ impl HandshakeError {
     /// The server closed the connection without a reply.
     pub(super) fn is_closed(&self) -> bool {
         let Self::Other(error) = self else { return false };
-        error.is_connection_dropped() && !error.is_connection_refusal() && !self.is_of_tls()
-    }
-
-    fn is_of_tls(&self) -> bool {
-        matches!(self, Self::Other(error) if failure::tls_refusal(error).is_some())
+        let is_of_tls = failure::tls_refusal(error).is_some();
+        error.is_connection_dropped() && !error.is_connection_refusal() && !is_of_tls
     }
 
     pub(crate) fn into_inner(self) -> RedisError {
