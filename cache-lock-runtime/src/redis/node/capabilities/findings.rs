@@ -21,11 +21,7 @@ impl Capabilities {
         self.is_restricted.store(is_key_denied(get), Relaxed);
         self.may_count.store(count.is_empty(), Relaxed);
 
-        if time.is_empty() {
-            return;
-        }
-
-        if self.time_warning.admit() {
+        if !time.is_empty() && self.time_warning.admit() {
             let why = &*String::from_utf8_lossy(time);
             log::warn!(
                 warning = warning::NO_FENCING,

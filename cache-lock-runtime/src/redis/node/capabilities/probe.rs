@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use redis::{Cmd, RedisError, Value, cmd};
+use redis::{Cmd, RedisError, RedisResult, Value, cmd};
 use tokio::time::timeout;
 
 use super::Capabilities;
@@ -44,48 +44,31 @@ impl Capabilities {
         channel: &str,
         server: &str,
     ) -> Result<Option<RedisError>, RedisError> {
-        let runs_script = !self.closed_at_probe.swap(false, Relaxed);
+        connection.send(cmd("PUBLISH").arg(channel).arg("open"));
+        // The script may have ended the last connection, so this one goes without it.
+        if self.closed_at_probe.swap(false, Relaxed) {
+            return failure::refusal(connection.reply().await);
+        }
+
+        connection.send(&probe_script(&[], channel));
         // Under RESP3 the handshake has shown the mode, and a plain HELLO would switch Dragonfly to
         // RESP2.
-        let says_hello =
-            runs_script && self.sharding.speaks_resp2() && !self.sharding.has_refused_hello();
-
-        connection.send(cmd("PUBLISH").arg(channel).arg("open"));
-        if runs_script {
-            connection.send(&probe_script(&[], channel));
-        }
+        let says_hello = self.sharding.speaks_resp2() && !self.sharding.has_refused_hello();
         if says_hello {
             connection.send(&cmd("HELLO"));
         }
 
-        let mut reply = async || match connection.reply().await {
-            Err(error) if is_over(&error) => {
-                self.closed_at_probe.store(runs_script, Relaxed);
-                self.needs_key.fetch_or(runs_script, Relaxed);
-                Err(error)
-            }
-            reply => Ok(reply),
-        };
-        let refusal = failure::refusal(reply().await?)?;
-        let probed = if runs_script { Some(reply().await?) } else { None };
-        if says_hello {
-            let hello = reply().await?;
-            if let Ok(hello) = hello {
-                self.note_hello(&hello);
-            }
+        let refusal = self.probe_reply(connection).await?.err();
+        let mut probed = self.probe_reply(connection).await?;
+        if says_hello && let Ok(hello) = self.probe_reply(connection).await? {
+            self.note_hello(&hello);
         }
 
-        let Some(mut probed) = probed else { return Ok(refusal) };
         let needs_key = probed.as_ref().is_err_and(may_want_key);
         self.needs_key.store(needs_key, Relaxed);
         if needs_key {
-            probed = match connection.request(&probe_script(&[PROBE_KEY], channel)).await {
-                Err(error) if is_over(&error) => {
-                    self.closed_at_probe.store(true, Relaxed);
-                    return Err(error);
-                }
-                reply => reply,
-            };
+            connection.send(&probe_script(&[PROBE_KEY], channel));
+            probed = self.probe_reply(connection).await?;
         }
 
         match probed {
@@ -99,6 +82,19 @@ impl Capabilities {
         }
 
         Ok(refusal)
+    }
+
+    /// The next reply, which may be a refusal. Fails if the connection has ended, and remembers
+    /// that for the next one.
+    async fn probe_reply(&self, connection: &mut Connection) -> RedisResult<RedisResult<Value>> {
+        match connection.reply().await {
+            Err(error) if is_over(&error) => {
+                self.closed_at_probe.store(true, Relaxed);
+                self.needs_key.store(true, Relaxed);
+                Err(error)
+            }
+            reply => Ok(reply),
+        }
     }
 
     /// Looks for eviction once behind a proxy that only passes commands with a key, as twemproxy
