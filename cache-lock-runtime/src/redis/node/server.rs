@@ -2,8 +2,8 @@
 
 use std::{
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -109,7 +109,8 @@ pub(crate) struct Server {
     is_logging_in: AtomicBool,
     /// The port has accepted a connection since the last attempt began.
     has_accepted: AtomicBool,
-    connections: Arc<AtomicUsize>,
+    /// Each open connection has a weak reference to it.
+    connections: Arc<()>,
 }
 
 /// A connection after its handshake.
@@ -125,7 +126,9 @@ pub(crate) struct Session {
     pub(super) is_untried: bool,
     /// The server process, which only a quorum checks.
     pub(crate) run_id: Option<String>,
-    _open: OpenConnection,
+    /// Counts it among the server's connections.
+    _open: Weak<()>,
+    _gauge: Counted,
 }
 
 impl Session {
@@ -142,17 +145,6 @@ impl Session {
             return Err(BackendError::new(BackendErrorKind::Unavailable, message));
         }
         Ok(())
-    }
-}
-
-struct OpenConnection {
-    count: Arc<AtomicUsize>,
-    _gauge: Counted,
-}
-
-impl Drop for OpenConnection {
-    fn drop(&mut self) {
-        self.count.fetch_sub(1, Relaxed);
     }
 }
 
@@ -204,7 +196,7 @@ impl Server {
     }
 
     pub(crate) fn connections(&self) -> usize {
-        self.connections.load(Relaxed)
+        Arc::weak_count(&self.connections)
     }
 
     /// Opens a connection within `connect_timeout`. If that takes longer than one request may, a
@@ -438,7 +430,6 @@ impl Server {
         self.capabilities.closes_at_hello.store(dialect == Dialect::Minimal, Relaxed);
         let had_replied = self.has_replied.fetch_or(dialect != Dialect::Minimal, Relaxed);
 
-        self.connections.fetch_add(1, Relaxed);
         Ok(Session {
             connection,
             address: address.clone(),
@@ -447,10 +438,8 @@ impl Server {
             dialect,
             is_untried: dialect == Dialect::Minimal && !had_replied,
             run_id: None,
-            _open: OpenConnection {
-                count: Arc::clone(&self.connections),
-                _gauge: self.metrics.connection(),
-            },
+            _open: Arc::downgrade(&self.connections),
+            _gauge: self.metrics.connection(),
         })
     }
 
