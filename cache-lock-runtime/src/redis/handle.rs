@@ -47,7 +47,7 @@ impl ServerHandle {
             return !self.is_replica;
         };
 
-        nodes.link(key).server.endpoint.address.is_same(&self.link.server.endpoint.address)
+        nodes.link(key).server.endpoint.address == self.link.server.endpoint.address
     }
 
     /// Sends any command. It may be executed twice, and follows redirects.

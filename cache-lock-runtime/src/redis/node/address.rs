@@ -144,10 +144,6 @@ impl Address {
         }
     }
 
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.info.addr() == other.info.addr()
-    }
-
     /// The address as a URL without a login. The user is left out too, since it may have been
     /// swapped with the password.
     pub(crate) fn name(&self) -> String {
@@ -172,6 +168,13 @@ impl Address {
             0 => format!("{scheme}://{address}"),
             db => format!("{scheme}://{address}/{db}"),
         }
+    }
+}
+
+/// Two addresses are equal if they name the same server, whatever their logins and settings are.
+impl PartialEq for Address {
+    fn eq(&self, other: &Self) -> bool {
+        self.info.addr() == other.info.addr()
     }
 }
 

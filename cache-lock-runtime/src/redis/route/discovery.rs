@@ -143,7 +143,7 @@ pub(super) async fn of_seeds(
     }
 
     // The URL's order breaks a tie, so that all managers choose alike.
-    reports.sort_by_key(|(seed, _)| seeds.iter().position(|other| other.is_same(seed)));
+    reports.sort_by_key(|(seed, _)| seeds.iter().position(|other| other == seed));
     let reports: Vec<_> = reports.into_iter().map(|(_, report)| report).collect();
     let chosen = most_common(&reports, Topology::is_same_cluster);
     let (topology, votes) = chosen.ok_or_else(|| failure.unwrap_or_else(|| silent().into()))?;
@@ -176,9 +176,8 @@ impl Voters {
         let candidates = self.candidates(seeds, ours, suspect);
         let at_once = if expects_change { MAJORITY } else { 1 };
         let mut round = Round::start(server, candidates, at_once);
-        let is_known = |node: &Address| {
-            ours.primaries.iter().chain(&ours.replicas).any(|known| known.is_same(node))
-        };
+        let is_known =
+            |node: &Address| ours.primaries.contains(node) || ours.replicas.contains(node);
 
         let mut reports = Vec::new();
         let mut deadline = None;
@@ -233,13 +232,12 @@ impl Voters {
         let mut candidates: Vec<_> =
             open.map(|session| (session.address.clone(), Some(session))).collect();
         for address in known.iter().chain(seeds) {
-            if !candidates.iter().any(|(other, _)| other.is_same(address)) {
+            if !candidates.iter().any(|(other, _)| other == address) {
                 candidates.push((address.clone(), None));
             }
         }
 
-        candidates
-            .sort_by_key(|(address, _)| suspect.is_some_and(|suspect| suspect.is_same(address)));
+        candidates.sort_by_key(|(address, _)| Some(address) == suspect);
         candidates
     }
 

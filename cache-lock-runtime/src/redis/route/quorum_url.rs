@@ -113,7 +113,7 @@ impl QuorumServers {
         }
 
         for (position, address) in addresses.iter().enumerate() {
-            if addresses[..position].iter().any(|earlier| earlier.is_same(address)) {
+            if addresses[..position].contains(address) {
                 return Err(BackendError::configuration(&format!(
                     "{} is listed twice; a quorum needs independent servers",
                     address.name()

@@ -414,7 +414,7 @@ impl Sentinels {
         });
 
         if let (Some(before), Some(now)) = (before, primary())
-            && !before.is_same(&now)
+            && before != now
         {
             log::warn!(
                 before = &*before.name(),

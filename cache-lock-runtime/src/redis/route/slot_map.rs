@@ -111,7 +111,7 @@ impl SlotMap {
     }
 
     fn position(&self, address: &Address) -> Option<usize> {
-        let is_there = |(role, _): &(Arc<Role>, _)| role.address.is_same(address);
+        let is_there = |(role, _): &(Arc<Role>, _)| role.address == *address;
         self.primaries.iter().position(|primary| primary.as_ref().is_some_and(is_there))
     }
 

@@ -31,7 +31,7 @@ impl Topology {
         let mut topology = Self {
             only_primary,
             is_partial,
-            is_from_url: from.is_same(url),
+            is_from_url: from == url,
             node_ids,
             ..Self::default()
         };
@@ -60,14 +60,12 @@ impl Topology {
     }
 
     pub(super) fn has_same_owners(&self, other: &Self) -> bool {
-        let mut pairs = self.ranges.iter().zip(&other.ranges);
-        self.ranges.len() == other.ranges.len()
-            && pairs.all(|(ours, theirs)| ours.0 == theirs.0 && ours.1.is_same(&theirs.1))
+        self.ranges == other.ranges
     }
 }
 
 fn add(addresses: &mut Vec<Address>, address: Address) {
-    if !addresses.iter().any(|known| known.is_same(&address)) {
+    if !addresses.contains(&address) {
         addresses.push(address);
     }
 }

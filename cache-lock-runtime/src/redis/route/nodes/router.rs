@@ -102,7 +102,7 @@ impl Router for Nodes {
 
         let mut map = self.map.lock();
         let changes_owner = |slot: &usize| {
-            map.owner(*slot).is_none_or(|owner| !owner.server.endpoint.address.is_same(&address))
+            map.owner(*slot).is_none_or(|owner| owner.server.endpoint.address != address)
         };
         let Some(slot) = slot.filter(changes_owner) else {
             return Some(map.assign(address, iter::empty(), &new_link));

@@ -33,7 +33,7 @@ impl Pause {
     /// that a sentinel that is stuck does not begin another one with each poll.
     pub(super) fn is_trying(&self, sentinel: usize, primary: &Address) -> bool {
         self.0.as_ref().is_some_and(|attempts| {
-            attempts.primary.is_same(primary) && attempts.sentinels.contains(&sentinel)
+            attempts.primary == *primary && attempts.sentinels.contains(&sentinel)
         })
     }
 
@@ -41,7 +41,7 @@ impl Pause {
     pub(super) fn begin(&mut self, sentinel: usize, primary: Address) -> bool {
         if self.is_active()
             && let Some(attempts) = &mut self.0
-            && attempts.primary.is_same(&primary)
+            && attempts.primary == primary
         {
             attempts.sentinels.insert(sentinel);
             return false;
@@ -62,6 +62,6 @@ impl Pause {
 
     /// Ends the pause if the link now uses another server than the one that is being replaced.
     pub(super) fn note_serving(&mut self, server: &Address) {
-        self.0.take_if(|attempts| !attempts.primary.is_same(server));
+        self.0.take_if(|attempts| attempts.primary != *server);
     }
 }

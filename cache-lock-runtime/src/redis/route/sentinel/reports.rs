@@ -83,7 +83,7 @@ pub(super) fn is_settled(all: &[Report]) -> bool {
     let named = || all.iter().filter_map(Report::primary);
     let Some(chosen) = latest(named()) else { return false };
     let is_disputed =
-        named().any(|other| other.epoch == chosen.epoch && !other.address.is_same(&chosen.address));
+        named().any(|other| other.epoch == chosen.epoch && other.address != chosen.address);
 
     if is_disputed { 2 * votes(named(), chosen) > all.len() } else { has_majority(all) }
 }
@@ -91,7 +91,7 @@ pub(super) fn is_settled(all: &[Report]) -> bool {
 /// The name of a primary that a live sentinel reports in place of the chosen one.
 pub(super) fn dissent(all: &[Report]) -> Option<String> {
     let chosen = outcome(all)?.ok()?;
-    let other = live(all).find(|named| !named.address.is_same(&chosen))?;
+    let other = live(all).find(|named| named.address != chosen)?;
 
     Some(other.address.name())
 }
@@ -117,11 +117,11 @@ fn latest<'a>(named: impl Iterator<Item = &'a NamedPrimary> + Clone) -> Option<&
 }
 
 fn votes<'a>(named: impl Iterator<Item = &'a NamedPrimary>, primary: &NamedPrimary) -> usize {
-    named.filter(|other| other.address.is_same(&primary.address)).count()
+    named.filter(|other| other.address == primary.address).count()
 }
 
 pub(super) fn names_another(all: &[Report], from: &Address) -> bool {
-    matches!(outcome(all), Some(Ok(primary)) if !primary.is_same(from))
+    matches!(outcome(all), Some(Ok(primary)) if primary != *from)
 }
 
 #[cfg(test)]
