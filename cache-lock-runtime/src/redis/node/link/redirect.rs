@@ -58,10 +58,10 @@ pub(crate) trait Router: Send + Sync {
         is_reconnect: bool,
     ) -> Response<'a, ()>;
 
-    /// A link's connection attempt, or its first request after a pause, is taking long.
+    /// A connection attempt to a node, or the first request after a pause, is taking long.
     fn note_slow(self: Arc<Self>);
 
-    /// A link's connection has closed.
+    /// The connection to a node has closed.
     fn closed(self: Arc<Self>);
 
     /// This server fails in a way that a failover may follow.
@@ -87,9 +87,14 @@ impl Link {
         self.router.as_ref()?.upgrade()
     }
 
+    /// The router, if the server is a node of a cluster.
+    pub(super) fn cluster(&self) -> Option<Arc<dyn Router>> {
+        self.router().filter(|router| router.is_cluster())
+    }
+
     /// Adds this server's name to an error, if it is a node of a cluster.
     pub(crate) fn locate(&self, error: BackendError) -> BackendError {
-        let is_cluster = self.router().is_some_and(|router| router.is_cluster());
+        let is_cluster = self.cluster().is_some();
         if is_cluster { error.at_node(&self.server.endpoint.address.name()) } else { error }
     }
 

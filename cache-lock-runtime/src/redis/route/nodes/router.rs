@@ -145,15 +145,11 @@ impl Router for Nodes {
     }
 
     fn note_slow(self: Arc<Self>) {
-        if self.is_cluster() {
-            self.reload();
-        }
+        self.reload();
     }
 
     fn closed(self: Arc<Self>) {
-        if self.is_cluster() {
-            self.check_url();
-        }
+        self.check_url();
     }
 
     fn suspect(self: Arc<Self>, server: &Address) {
