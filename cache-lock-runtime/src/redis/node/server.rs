@@ -48,11 +48,14 @@ pub(crate) trait Failover: Send + Sync {
 
     fn has_moved(&self, from: &Address) -> bool;
 
-    /// Fails if a new connection does not lead to a primary.
-    fn check<'a>(&'a self, session: &'a mut Session) -> Response<'a, ()>;
+    /// Fails if a new connection does not lead to a primary. A cluster needs no such check, since a
+    /// node that has become a replica redirects its requests.
+    fn check<'a>(&'a self, _session: &'a mut Session) -> Response<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// A connection attempt to the primary has failed, or takes long.
-    fn note_unusable(&self);
+    fn note_unusable(&self) {}
 
     /// The link sends its requests to this server from now on.
     fn note_serving(&self, _server: &Address) {}
@@ -68,7 +71,9 @@ pub(crate) trait Failover: Send + Sync {
     }
 
     /// Why [`primary`](Self::primary) is still waiting, if it is.
-    fn why_unknown(&self) -> Option<BackendError>;
+    fn why_unknown(&self) -> Option<BackendError> {
+        None
+    }
 }
 
 /// Decides whether a new connection may carry requests.

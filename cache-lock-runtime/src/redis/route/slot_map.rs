@@ -8,11 +8,7 @@ use tokio::sync::watch;
 
 use crate::{
     redis::{
-        node::{
-            address::Address,
-            link::Link,
-            server::{Failover, Session},
-        },
+        node::{address::Address, link::Link, server::Failover},
         wire::cluster::SLOTS,
     },
     store::{BoxFuture, Response},
@@ -184,16 +180,5 @@ impl Failover for Role {
 
     fn has_moved(&self, _: &Address) -> bool {
         !*self.is_primary.borrow()
-    }
-
-    fn check<'a>(&'a self, _: &'a mut Session) -> Response<'a, ()> {
-        // A node that has become a replica redirects its requests.
-        Box::pin(ready(Ok(())))
-    }
-
-    fn note_unusable(&self) {}
-
-    fn why_unknown(&self) -> Option<BackendError> {
-        None
     }
 }
