@@ -90,9 +90,7 @@ impl Socket {
             Stream::Tcp(tcp) => Stream::Tcp(TcpStream::from_std(tcp.into_std()?)?),
             #[cfg(unix)]
             Stream::Unix(unix) => Stream::Unix(UnixStream::from_std(unix.into_std()?)?),
-            #[cfg(feature = "test-util")]
-            Stream::Simulated(pipe) => Stream::Simulated(pipe),
-            Stream::Closed => Stream::Closed,
+            unregistered => unregistered,
         };
         Ok(())
     }
@@ -104,9 +102,7 @@ impl Socket {
             Stream::Tcp(tcp) => Ok(Duplicate::Tcp(SockRef::from(tcp).try_clone()?.into())),
             #[cfg(unix)]
             Stream::Unix(unix) => Ok(Duplicate::Unix(SockRef::from(unix).try_clone()?.into())),
-            #[cfg(feature = "test-util")]
-            Stream::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),
-            Stream::Closed => Err(io::ErrorKind::NotConnected.into()),
+            _ => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
@@ -118,9 +114,7 @@ impl Socket {
             Stream::Tcp(tcp) => peek(tcp.into()),
             #[cfg(unix)]
             Stream::Unix(unix) => peek(unix.into()),
-            #[cfg(feature = "test-util")]
-            Stream::Simulated(_) => false,
-            Stream::Closed => false,
+            _ => false,
         }
     }
 
