@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::MemoryStore;
 use crate::{
     protocol::messages::ReleaseRequest,
-    store::Release,
+    store::{LocalStore as _, Release},
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
@@ -77,7 +77,7 @@ impl MemoryStore {
         drop(records);
 
         for Unsent { key, request, awaited } in unsent {
-            let outcome = self.release(&key, &request);
+            let outcome = self.release_now(&key, &request);
             if let Some(release) = awaited {
                 release.complete(Some(outcome));
             }
@@ -112,22 +112,17 @@ impl MemoryStore {
             let shares = records.shared.remove(&name).unwrap_or_default();
             drop(records);
 
-            self.report_loss(&name, shares.into_tokens().chain(token));
+            self.report_loss(&name, &Vec::from_iter(shares.into_tokens().chain(token)));
         }
 
         self.tell_managers();
     }
 
     /// Ends the leases of these holders in all managers of the store.
-    pub(super) fn report_loss(
-        &self,
-        name: &LockKey,
-        holders: impl IntoIterator<Item = OwnerToken>,
-    ) {
-        let holders = Vec::from_iter(holders);
+    pub(super) fn report_loss(&self, name: &LockKey, holders: &[OwnerToken]) {
         for Manager { namespace, on_loss, .. } in self.managers() {
             let Some(key) = namespace.strip(name.as_str()) else { continue };
-            for token in &holders {
+            for token in holders {
                 on_loss(&key, token);
             }
         }
@@ -163,17 +158,9 @@ impl MemoryStore {
         }
     }
 
-    pub(crate) async fn reconnected(&self) {
-        self.lost.notified().await;
-    }
-
-    pub(crate) fn is_down(&self) -> bool {
-        self.is_down.load(Ordering::SeqCst)
-    }
-
     /// Fails while the store is simulating an outage.
     pub(crate) fn check(&self) -> Result<(), BackendError> {
-        if self.is_down() {
+        if !self.is_available() {
             let message = "the in-memory store is simulating an outage; call `MemoryStore::recover` to end it";
             return Err(BackendError::new(BackendErrorKind::Unreachable, message));
         }
@@ -188,7 +175,7 @@ impl MemoryStore {
         let mut records = self.records.lock();
         let Err(error) = self.check() else {
             drop(records);
-            return release.complete(Some(self.release(key, request)));
+            return release.complete(Some(self.release_now(key, request)));
         };
 
         let is_awaited = request.awaited_until.is_some();

@@ -4,13 +4,10 @@ use std::{future::ready, sync::Arc};
 
 use super::MemoryStore;
 use crate::{
-    protocol::messages::{
-        AcquireError, AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Fate,
-        ReleaseOutcome, ReleaseRequest,
-    },
+    protocol::messages::{AcquireError, Adoption, Extended, Extension, Fate},
     store::{
         Acquisition, Backend, Batches, BoxFuture, Capabilities, Deadline, Event, FoundRecord,
-        LocalStore, Operator, Pushes, Release, Response, Status, Store, Tickets,
+        LocalStore as _, Operator, Pushes, Release, Response, Status, Store, Tickets,
     },
     types::{error::BackendError, fence::FencingToken, key::LockKey},
     util::clock::Instant,
@@ -47,20 +44,6 @@ impl MemoryStore {
     }
 }
 
-impl LocalStore for MemoryStore {
-    fn is_available(&self) -> bool {
-        !self.is_down()
-    }
-
-    fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse {
-        self.acquire(request)
-    }
-
-    fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome {
-        self.release(key, request)
-    }
-}
-
 impl Store for MemoryStore {
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
         for acquisition in acquisitions {
@@ -69,7 +52,7 @@ impl Store for MemoryStore {
             }
 
             let result = match self.check() {
-                Ok(()) => Ok(self.acquire(acquisition.request())),
+                Ok(()) => Ok(self.acquire_now(acquisition.request())),
                 Err(error) => Err(AcquireError { error, fate: Fate::NotExecuted }),
             };
             acquisition.complete(result);
@@ -122,7 +105,7 @@ impl Store for MemoryStore {
 
     fn next_event(&self) -> BoxFuture<'_, Event> {
         Box::pin(async {
-            self.reconnected().await;
+            self.lost.notified().await;
             Event::Reconnected
         })
     }

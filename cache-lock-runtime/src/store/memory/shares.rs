@@ -38,9 +38,7 @@ struct Share {
 impl Shares {
     pub(super) fn drop_expired(&mut self, now: Instant) {
         self.holders.retain(|share| now < share.ends);
-        if self.bar.as_ref().is_some_and(|(_, ends)| *ends <= now) {
-            self.bar = None;
-        }
+        self.bar.take_if(|(_, ends)| *ends <= now);
     }
 
     pub(super) fn holders(&self) -> usize {
@@ -140,9 +138,7 @@ impl Shares {
 
     /// Ends the token's share or bar. Returns whether it had a share.
     pub(super) fn remove(&mut self, token: &OwnerToken) -> bool {
-        if self.bar.as_ref().is_some_and(|(writer, _)| writer == token) {
-            self.bar = None;
-        }
+        self.bar.take_if(|(writer, _)| writer == token);
 
         let Some(index) = self.holders.iter().position(|share| share.token == *token) else {
             return false;
