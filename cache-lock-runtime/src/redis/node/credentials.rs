@@ -66,9 +66,7 @@ impl Credentials {
 
     /// Authenticates an open connection.
     pub(super) fn command(&self) -> Cmd {
-        let mut command = redis::cmd("AUTH");
-        command.arg(&self.user).arg(&self.password);
-        command
+        redis::cmd("AUTH").arg(&self.user).arg(&self.password).take()
     }
 }
 

@@ -61,10 +61,8 @@ impl Quorum {
                 replies.next().await
             };
             let Some((server, reply)) = next else {
-                if !is_delivered {
-                    result.put(Ok(outcomes(&counts)));
-                    is_delivered = true;
-                }
+                result.put(Ok(outcomes(&counts)));
+                is_delivered = true;
                 continue;
             };
 

@@ -92,24 +92,20 @@ impl Drop for Doubt<'_> {
         let release = [(key.clone(), request)];
         let order = self.order;
 
-        if let Some(submitted) = self.in_flight.take() {
-            let was_sent = !submitted.withdraw();
-            if was_sent {
-                // Every request gets an outcome, which shows whether the take-back is sure to be
-                // executed after it.
-                let waiting = Arc::clone(link);
-                link.driver.spawn(async move {
-                    let last = Order::after(&submitted.exchange().await);
-                    let order = if order.is_some() { Some(Order::Lost) } else { last };
-                    if let Some(order) = order {
-                        waiting.take_back(release.into(), order, Proof::AnyRecord);
-                    }
-                });
-                return;
-            }
-        }
-
-        if let Some(order) = order {
+        if let Some(submitted) = self.in_flight.take()
+            && !submitted.withdraw()
+        {
+            // The request was sent. Every request gets an outcome, which shows whether the
+            // take-back is sure to be executed after it.
+            let waiting = Arc::clone(link);
+            link.driver.spawn(async move {
+                let last = Order::after(&submitted.exchange().await);
+                let order = if order.is_some() { Some(Order::Lost) } else { last };
+                if let Some(order) = order {
+                    waiting.take_back(release.into(), order, Proof::AnyRecord);
+                }
+            });
+        } else if let Some(order) = order {
             link.take_back(release.to_vec(), order, Proof::AnyRecord);
         }
     }
