@@ -11,7 +11,7 @@
 //! | closes the connection at `HELLO` | continues without `HELLO` | `server`, `greeting` |
 //! | denies `SUBSCRIBE` or `PUBLISH` | warns once, and waiters poll | `inbox` |
 //! | refuses them temporarily | retries, and waiters poll meanwhile | `inbox` |
-//! | does not know a script | repeats the requests, one with `EVAL` | `link/script_texts` |
+//! | does not know a script | repeats the requests, one with `EVAL` | `script_texts` |
 //! | does not know `EVALSHA` | sends the text with each request | `link/pipeline` |
 //! | is a cluster, or may be a proxy | names one lock per script | `capabilities/sharding` |
 //!
@@ -32,6 +32,7 @@ mod lookups;
 mod ping;
 mod renewal;
 mod replicas;
+mod script_texts;
 pub(super) mod server;
 pub(super) mod settings;
 mod socket;

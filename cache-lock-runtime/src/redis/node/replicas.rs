@@ -21,6 +21,7 @@ use super::{
     backoff::ReconnectBackoff,
     connection::Connection,
     failure::{describe, is_unknown_command, names_no_script, unexpected},
+    script_texts::{ScriptTexts, Text},
     server::{Server, Session},
 };
 use crate::{
@@ -92,10 +93,11 @@ impl Replicas {
             let task = Confirmer {
                 server: Arc::clone(server),
                 open: None,
+                failure: Arc::clone(&self.failure),
                 is_suspect: Arc::clone(&self.is_suspect),
                 backoff: ReconnectBackoff::new(),
             };
-            driver.spawn_background(task.run(receiver, Arc::clone(&self.failure)));
+            driver.spawn_background(task.run(receiver));
             sender
         });
 
@@ -148,16 +150,13 @@ struct Confirmer {
     server: Arc<Server>,
     /// The connection, and when it has to be replaced since its credentials expire.
     open: Option<(Session, Instant)>,
+    failure: Arc<Mutex<Option<BackendError>>>,
     is_suspect: Arc<AtomicBool>,
     backoff: ReconnectBackoff,
 }
 
 impl Confirmer {
-    async fn run(
-        mut self,
-        mut queue: mpsc::UnboundedReceiver<Confirmation>,
-        failure: Arc<Mutex<Option<BackendError>>>,
-    ) {
+    async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Confirmation>) {
         while let Some(first) = queue.recv().await {
             let queued = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
             let mut waiting: Vec<_> = queued.filter(|one| one.result.strong_count() > 0).collect();
@@ -174,7 +173,7 @@ impl Confirmer {
             if let Err(error) = &confirmed {
                 self.backoff.note_failure(Instant::now(), error);
             }
-            *failure.lock() = confirmed.as_ref().err().cloned();
+            *self.failure.lock() = confirmed.as_ref().err().cloned();
 
             let mut confirmed = confirmed.map(Vec::into_iter);
             for Confirmation { leases, result, .. } in waiting {
@@ -243,15 +242,6 @@ async fn connect(server: &Server) -> Result<(Session, Instant), BackendError> {
     Ok((session, until))
 }
 
-/// Which of the scripts before a `WAIT` carry their text.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Texts {
-    None,
-    First,
-    /// The first one may have been redirected, or have gone to another shard.
-    All,
-}
-
 /// After `NOSCRIPT`, the `WAIT` is repeated too. It covers only the writes before it, and without
 /// those some servers report a frozen replica as up to date.
 async fn extend_and_wait(
@@ -259,13 +249,15 @@ async fn extend_and_wait(
     connection: &mut Connection,
     leases: &Leases,
 ) -> Confirmed {
+    // One text may not suffice, since its script may have been redirected, or have gone to another
+    // shard.
     let rounds: &[_] = match server.capabilities.lacks_evalsha.load(Relaxed) {
-        true => &[Texts::All],
-        false => &[Texts::None, Texts::First, Texts::All],
+        true => &[Text::Always],
+        false => &[Text::Never, Text::UnlessInFlight, Text::Always],
     };
 
-    for texts in rounds {
-        if let Some(kept) = try_round(server, connection, leases, *texts).await? {
+    for text in rounds {
+        if let Some(kept) = try_round(server, connection, leases, *text).await? {
             return Ok(kept);
         }
     }
@@ -277,22 +269,19 @@ async fn try_round(
     server: &Server,
     connection: &mut Connection,
     leases: &Leases,
-    texts: Texts,
+    text: Text,
 ) -> Result<Option<Vec<Extended>>, BackendError> {
     let sharding = &server.capabilities.sharding;
     let number = server.settings.replicas;
     let batches = leases.batches(sharding.leases_per_script());
 
-    for (index, (batch, is_asking)) in batches.iter().enumerate() {
+    let mut texts = ScriptTexts::default();
+    for (batch, is_asking) in &batches {
         if *is_asking {
             connection.send(&cmd("ASKING"));
         }
 
-        let call = Call::extend(batch);
-        match (texts, index) {
-            (Texts::All, _) | (Texts::First, 0) => connection.send(&call.in_full()),
-            _ => connection.send(&call.command),
-        }
+        texts.send(connection, &Call::extend(batch), text);
     }
     // Half an attempt, so that the reply arrives before the callers give up.
     connection.send(cmd("WAIT").arg(number).arg(milliseconds(server.settings.attempt / 2)));
@@ -307,7 +296,7 @@ async fn try_round(
         let reply = connection.reply().await;
         if let Err(error) = &reply {
             sharding.note_error(error);
-            if names_no_script(error) && texts != Texts::All {
+            if names_no_script(error) && text != Text::Always {
                 lacks_script = true;
                 continue;
             }

@@ -7,7 +7,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::redis::{node::connection::Connection, wire::call::Call};
+use super::connection::Connection;
+use crate::redis::wire::call::Call;
 
 /// A request whose hash was refused this often no longer relies on the text of another. With a
 /// higher limit, it may need more round trips behind a proxy with many shards. With a lower one,
@@ -15,7 +16,7 @@ use crate::redis::{node::connection::Connection, wire::call::Call};
 const MOST_REFUSALS: u8 = 8;
 
 /// Whether a request should carry its script's text.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Text {
     Never,
     UnlessInFlight,
