@@ -289,10 +289,8 @@ impl Server {
 
     /// Whether the address of a quorum's server is known to lead to another process by now.
     pub(super) fn has_replaced(&self, run_id: Option<&str>) -> bool {
-        self.admission
-            .as_ref()
-            .zip(run_id)
-            .is_some_and(|(admission, id)| admission.has_replaced(id))
+        let Some(admission) = &self.admission else { return false };
+        run_id.is_some_and(|id| admission.has_replaced(id))
     }
 
     async fn connect_to_primary(&self) -> Result<Session, BackendError> {
@@ -393,11 +391,10 @@ impl Server {
                     let has_reached_limit = closed == CLOSED_AT_HELLO;
                     let is_last = dialect != Dialect::Resp3 || (has_reached_limit && knows_hello);
 
-                    if has_reached_limit || dialect == Dialect::Resp2 {
-                        let reason = greeting::read_reason(address, &self.settings).await;
-                        if let Some(reason) = reason {
-                            return Err(reason.with_source(refusal.into_inner()));
-                        }
+                    if (has_reached_limit || dialect == Dialect::Resp2)
+                        && let Some(reason) = greeting::read_reason(address, &self.settings).await
+                    {
+                        return Err(reason.with_source(refusal.into_inner()));
                     }
 
                     if is_last {

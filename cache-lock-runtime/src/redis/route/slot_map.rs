@@ -114,11 +114,9 @@ impl SlotMap {
     fn retire(&mut self, is_retired: impl Fn(usize) -> bool) -> Retired {
         let mut links = Vec::new();
         for (position, primary) in self.primaries.iter_mut().enumerate() {
-            if !is_retired(position) {
-                continue;
-            }
-
-            if let Some((role, link)) = primary.take() {
+            if is_retired(position)
+                && let Some((role, link)) = primary.take()
+            {
                 role.is_primary.send_replace(false);
                 links.push(link);
             }

@@ -41,10 +41,9 @@ impl Topology {
             add(&mut topology.primaries, primary.clone());
             topology.ranges.push((range.slots, primary));
 
-            for replica in range.replicas {
-                if let Some(replica) = url.node(from, replica) {
-                    add(&mut topology.replicas, replica);
-                }
+            for replica in range.replicas.into_iter().filter_map(|replica| url.node(from, replica))
+            {
+                add(&mut topology.replicas, replica);
             }
         }
 
