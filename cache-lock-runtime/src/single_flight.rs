@@ -190,9 +190,7 @@ where
         .prefixes
         .refined(&key, &options.lock_options())
         .resolve(&manager.defaults, fenced)?;
-    if let Err(problem) = key.validate() {
-        return Err(LockError::InvalidKey { key, problem }.into());
-    }
+    LockError::check_key(&key)?;
 
     let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
     let is_locked_by_caller = !plan.local && scope::enclosing_on(manager.id, &id.key).is_some();

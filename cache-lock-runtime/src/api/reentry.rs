@@ -17,7 +17,7 @@ use crate::{
         error::LockError,
         inner_calls::InnerCalls,
         key::LockKey,
-        kind::{Lane, LockKind},
+        kind::Lane,
         options::Settings,
         turns::{Turn, Turns},
     },
@@ -26,9 +26,8 @@ use crate::{
 
 /// The enclosing body whose lease covers a call in this lane. An exclusive lease covers all kinds.
 pub(super) fn enclosing(manager: &Core, key: &LockKey, lane: Lane) -> Option<Body> {
-    let covering = [LockKind::Exclusive, lane.kind()];
-    scope::enclosing_on(manager.id, key)
-        .filter(|body| covering.contains(&body.lease.settings.lane.kind()))
+    let covering = [Lane::Exclusive, lane];
+    scope::enclosing_on(manager.id, key).filter(|body| covering.contains(&body.lease.settings.lane))
 }
 
 /// Returns a guard that borrows the caller's lease.

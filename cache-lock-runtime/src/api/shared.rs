@@ -141,7 +141,7 @@ impl SharedGuard {
         access: Access,
     ) -> Result<Self, LockError> {
         let guard = acquire::acquire(manager, key, options, access).await?;
-        let _counted = manager.counts.share(guard.key(), access.kind());
+        let _counted = manager.counts.share(guard.key(), access.lane);
         Ok(Self { guard, _counted })
     }
 

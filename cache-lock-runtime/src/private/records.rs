@@ -29,7 +29,7 @@ impl RecordNames {
     /// # Errors
     /// [`LockError::InvalidKey`].
     pub fn of(namespace: &Namespace, key: &LockKey) -> Result<Self, LockError> {
-        key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
+        LockError::check_key(key)?;
 
         let name = namespace.qualify(key);
         Ok(Self {

@@ -66,10 +66,7 @@ impl LockManager {
         options: &SingleFlight<K, P>,
     ) -> Result<(), LockError> {
         let key = key.into();
-        acquire::check_size(&key)?;
-        if let Err(problem) = key.validate() {
-            return Err(LockError::InvalidKey { key, problem });
-        }
+        LockError::check_key(&key)?;
 
         let deleted = match options.kind.recorded_version() {
             #[cfg(feature = "serde")]

@@ -8,7 +8,7 @@ use crate::{
     types::{
         ending::Stage,
         error::LockError,
-        kind::{Lane, LockKind, MAX_PERMITS},
+        kind::{Lane, MAX_PERMITS},
         options::Role,
     },
 };
@@ -16,7 +16,7 @@ use crate::{
 /// The kind of access that a caller requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Access {
-    pub(super) lane: Lane,
+    pub(crate) lane: Lane,
     /// The number of permits, or 0 in another lane.
     pub(super) permits: u16,
     /// The caller needs a fencing token.
@@ -40,10 +40,6 @@ impl Access {
             }
             _ => Err(LockError::InvalidPermits { permits }),
         }
-    }
-
-    pub(crate) fn kind(self) -> LockKind {
-        self.lane.kind()
     }
 
     pub(crate) const fn for_body(self) -> Self {

@@ -87,7 +87,7 @@ pub(crate) fn check_keys(
     lane: Lane,
 ) -> Result<(), LockError> {
     for key in keys {
-        key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
+        LockError::check_key(key)?;
         warn_of_doubled_namespace(manager, key);
     }
 

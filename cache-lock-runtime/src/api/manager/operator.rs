@@ -219,9 +219,7 @@ impl LockManager {
         if self.core.is_closed() {
             return Err(LockError::ShutDown);
         }
-        if let Err(problem) = key.validate() {
-            return Err(LockError::InvalidKey { key: key.clone(), problem });
-        }
+        LockError::check_key(key)?;
 
         self.core.start().map_err(|error| self.unanswered(key, error))?;
         let found = self.core.backend.operator.find(key, self.reply_deadline()).await;

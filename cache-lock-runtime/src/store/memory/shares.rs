@@ -162,7 +162,7 @@ impl Shares {
             label: label.as_deref().cloned(),
             remaining: Some(*ends - now),
             age: Some(Age { time: now - since, includes_wait: false }),
-            kind: token.lane().kind(),
+            kind: token.lane(),
             count: self.holders.len(),
         })
     }
