@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::options::{AnyKind, SingleFlight};
 use crate::{
-    api::{acquire, manager::LockManager},
+    api::manager::LockManager,
     types::{error::LockError, key::LockKey},
 };
 #[cfg(feature = "serde")]
