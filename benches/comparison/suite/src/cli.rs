@@ -82,13 +82,15 @@ pub(crate) enum Workload {
     Quorum,
     /// A busy process and five quiet ones on one key, with and without `fair`
     Fair,
+    /// One key gets twice the calls that it can serve, from clients that give up
+    Overload,
     /// Buyers of one item on MongoDB in 1 to 64 processes, with and without `combine` and `fleet`;
     /// needs mongod
     Sale,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Uncontended,
         Self::Seckill,
         Self::HandOff,
@@ -104,6 +106,7 @@ impl Workload {
         Self::Shared,
         Self::Quorum,
         Self::Fair,
+        Self::Overload,
         Self::Sale,
     ];
 
@@ -125,6 +128,7 @@ impl Workload {
             Self::Shared => "shared",
             Self::Quorum => "quorum",
             Self::Fair => "fair",
+            Self::Overload => "overload",
             Self::Sale => "sale",
         }
     }

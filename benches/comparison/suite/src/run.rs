@@ -64,7 +64,7 @@ pub(crate) struct Sample {
     pub(crate) mongodb_cpu: Duration,
     /// Only in the sale: the number of sections, each of which serves a group of buyers.
     pub(crate) groups: u64,
-    /// Only in the sale: the total time of those sections' bodies.
+    /// Only in the sale and for [`Figure::Served`]: the total time of the bodies.
     pub(crate) in_bodies: Duration,
     /// Only for [`Figure::Fairness`].
     pub(crate) fairness: Option<Fairness>,
@@ -331,9 +331,15 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
         turns.extend(outcome.sections.iter().map(|(_, interval)| (process, *interval)));
         sections.extend(outcome.sections);
     }
+    if figure == Figure::Served {
+        let lengths = sections.iter().map(|(_, interval)| interval.end - interval.start);
+        sample.in_bodies = Duration::from_nanos(lengths.sum());
+    }
     sample.errors += u64::from(overlaps(sections));
     match figure {
-        Figure::Cycle | Figure::Fairness => sample.figure_us = sample.per_acquisition(wall_us),
+        Figure::Cycle | Figure::Fairness | Figure::Served => {
+            sample.figure_us = sample.per_acquisition(wall_us)
+        }
         Figure::Wall | Figure::Held => {}
         Figure::Wait => sample.figure_us = median(&sample.waits_us),
         Figure::HandOff | Figure::HandOffToSecond => {

@@ -1,6 +1,6 @@
 //! The tasks that a worker process runs.
 
-use std::{ops::Range, path::PathBuf, sync::Arc, time::Duration};
+use std::{iter, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Barrier, task::JoinSet};
@@ -8,7 +8,7 @@ use tokio::{sync::Barrier, task::JoinSet};
 use crate::{
     Error, clock,
     implementation::{Foreign, Held, Implementation, Kind, Role, name},
-    outcome::Outcome,
+    outcome::{Outcome, Refused},
     sale,
     section::{Body, Interval, Notification, Signal, Work},
 };
@@ -35,6 +35,8 @@ pub(crate) enum Task {
     Share(Sharing),
     /// Callers that request one key in a loop, with a short timeout.
     Contend(Contention),
+    /// Calls for one key that arrive at random, and are dropped when their client gives up.
+    Arrive(Arrivals),
     /// Buyers of one item on MongoDB.
     Sell(sale::Part),
 }
@@ -55,6 +57,17 @@ pub(crate) struct Contention {
     /// The length of a section. With 0, the section is empty.
     pub(crate) hold_ms: u64,
     /// No request starts after this time.
+    pub(crate) duration: Duration,
+}
+
+/// See [`Task::Arrive`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Arrivals {
+    pub(crate) mean_gap: Duration,
+    pub(crate) section: Duration,
+    /// A call is dropped at this age, whether it waits or runs.
+    pub(crate) patience: Duration,
+    /// No call arrives after this time.
     pub(crate) duration: Duration,
 }
 
@@ -143,6 +156,7 @@ pub(crate) async fn prepare(
         Task::Crowd { callers, keys, sections } => gather(&lock, run, callers, keys, sections),
         Task::Share(sharing) => share(&lock, run, sharing),
         Task::Contend(contention) => contend(&lock, run, kind == Kind::FairLock, contention),
+        Task::Arrive(arrivals) => arrive(&lock, run, arrivals),
         Task::TakeTurns(turns) => {
             let signal = Arc::new(Signal::open(&turns.directory, turns.process)?);
             Ready::TakeTurns(turns, signal, Player::With(lock.clone(), run))
@@ -281,6 +295,35 @@ fn contend(lock: &Implementation, run: u64, fair: bool, contention: Contention) 
                 outcomes.push((0, requested_at, lock.section_with_timeout(run, fair, body).await));
             }
             outcomes
+        });
+    }
+    Ready::Crowd { callers, barrier }
+}
+
+/// The arrivals are a Poisson process, so they do not slow down when the key falls behind.
+fn arrive(lock: &Implementation, run: u64, arrivals: Arrivals) -> Ready {
+    const STEPS: u64 = 1 << 30;
+
+    let mut time = Duration::ZERO;
+    let times = iter::repeat_with(|| {
+        let uniform = random((1, STEPS)) as f64 / STEPS as f64;
+        time += arrivals.mean_gap.mul_f64(uniform.ln().abs());
+        time
+    });
+    let times = Vec::from_iter(times.take_while(|time| *time < arrivals.duration));
+
+    let barrier = Arc::new(Barrier::new(times.len() + 1));
+    let mut callers = JoinSet::new();
+    for time in times {
+        let (lock, barrier) = (lock.clone(), Arc::clone(&barrier));
+        callers.spawn(async move {
+            barrier.wait().await;
+            tokio::time::sleep(time).await;
+            let requested_at = clock::now();
+            let body = Body { work: Work::Sleep(arrivals.section), notify: None };
+            let section = tokio::time::timeout(arrivals.patience, lock.section(run, 0, body)).await;
+            let given_up = |_| Err(Refused { at: clock::now() }.into());
+            vec![(0, requested_at, section.unwrap_or_else(given_up))]
         });
     }
     Ready::Crowd { callers, barrier }

@@ -6,6 +6,7 @@ mod cluster;
 mod crowds;
 mod fair;
 mod leases;
+mod overload;
 mod quorum;
 pub(crate) mod sale;
 mod shared;
@@ -55,6 +56,8 @@ pub(crate) enum Figure {
     Cycle,
     /// Like `Cycle`, and also compares the busy process 0 with the other, quiet processes.
     Fairness,
+    /// Like `Cycle`, and also adds up the time in the sections that ran to their end.
+    Served,
     /// From the first caller's request to the end of the last section.
     Wall,
     /// The median time from the start of one process's release to the start of the other process's
@@ -124,6 +127,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
             Workload::Shared => shared::shared(options),
             Workload::Quorum => quorum::quorum(options),
             Workload::Fair => fair::fair(options),
+            Workload::Overload => overload::overload(options),
             Workload::Sale => sale::sale(options),
         };
         let mut first = true;

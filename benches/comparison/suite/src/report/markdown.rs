@@ -84,10 +84,14 @@ pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
     if let Some(targets) = targets::table(results) {
         text += &format!("\n## Results\n\n{}{RATIOS}", markdown(&targets::published(targets)));
     }
-    if let Some(fair) = results.iter().find(|results| results.plan.workload == Workload::Fair) {
-        let (about, table) = (about(Workload::Fair), markdown(&table::of(fair)));
-        text +=
-            &format!("\n## The fair lock\n\n{about} See [Fairness](kinds.md#fairness).\n\n{table}");
+    for (workload, title, more) in [
+        (Workload::Fair, "The fair lock", "See [Fairness](kinds.md#fairness)."),
+        (Workload::Overload, "An overload", "The goal for cache-lock is 0.85."),
+    ] {
+        if let Some(results) = results.iter().find(|results| results.plan.workload == workload) {
+            let (about, table) = (about(workload), markdown(&table::of(results)));
+            text += &format!("\n## {title}\n\n{about} {more}\n\n{table}");
+        }
     }
     text += "\n## Charts\n";
     for results in results {
@@ -169,6 +173,12 @@ fn about(workload: Workload) -> &'static str {
              requests the lock in a loop with a timeout of 2 s, for 10 s with sections of 20 ms and \
              for 2 s with empty sections. Calls that are waiting at the end still count. A refusal \
              is not an error."
+        }
+        Workload::Overload => {
+            "Calls with sections of 20 ms arrive at random for 30 s, 100 per second, which is twice \
+             what the key can serve. Each call is dropped after 1 s, even during its section. The \
+             share served is the part of the time that the key spent in sections that ran to their \
+             end. A dropped call is not an error."
         }
         Workload::Sale => unreachable!("it has a page of its own"),
         Workload::Cluster => {

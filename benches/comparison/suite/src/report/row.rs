@@ -113,7 +113,7 @@ pub(super) fn errors(results: &Results<'_>) -> Vec<String> {
 }
 
 /// Returns the median, the minimum and the maximum.
-fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
+pub(super) fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let values: Vec<f64> = values.collect();
     let least = values.iter().copied().fold(f64::INFINITY, f64::min);
     let greatest = values.iter().copied().fold(f64::NEG_INFINITY, f64::max);

@@ -3,6 +3,7 @@
 use super::{
     Row,
     format::{Table, digits, time},
+    row::spread,
     sale,
 };
 use crate::{cli::Workload, run::Results, workload::Plan};
@@ -29,7 +30,8 @@ fn name(workload: Workload) -> &'static str {
         Workload::Shared => "(m) Readers and permits",
         Workload::Quorum => "(n) A quorum",
         Workload::Fair => "(o) The fair lock",
-        Workload::Sale => "(p) A sale of one item on MongoDB",
+        Workload::Overload => "(p) An overload with clients that give up",
+        Workload::Sale => "(q) A sale of one item on MongoDB",
     }
 }
 
@@ -38,6 +40,7 @@ pub(super) fn of(results: &Results<'_>) -> Table {
     match results.plan.workload {
         Workload::Leases => leases(&rows),
         Workload::Fair => fair(results, &rows),
+        Workload::Overload => overload(results, &rows),
         Workload::Sale => sale::table(results),
         _ => waits(results, &rows),
     }
@@ -123,6 +126,25 @@ fn fair(results: &Results<'_>, rows: &[Row]) -> Table {
             digits(rows[reference(results, index)].figure_us / row.figure_us),
             format!("{} %", digits(100.0 * row.busy_refused.unwrap_or(f64::NAN))),
             time(row.quiet_max_wait_us.unwrap_or(f64::NAN)),
+            row.errors.to_string(),
+        ]);
+    }
+    table
+}
+
+fn overload(results: &Results<'_>, rows: &[Row]) -> Table {
+    let heads = ["implementation", "settings", "share served", "range", "calls/s", "errors"];
+    let mut table = vec![heads.map(str::to_owned).to_vec()];
+    for (measured, row) in results.cases.iter().zip(rows) {
+        let samples = measured.samples.iter();
+        let [share, least, most] =
+            spread(samples.map(|sample| sample.in_bodies.as_secs_f64() * 1e3 / sample.wall_ms));
+        table.push(vec![
+            row.implementation.to_owned(),
+            row.settings.clone(),
+            format!("{share:.2}"),
+            format!("{least:.2} to {most:.2}"),
+            digits(1e6 / row.figure_us),
             row.errors.to_string(),
         ]);
     }
