@@ -130,7 +130,9 @@ fn exit_code_of(error: &LockError) -> u8 {
         LockError::InvalidKey { .. }
         | LockError::InvalidOption { .. }
         | LockError::InvalidName { .. } => USAGE,
-        LockError::Connect { source, .. } if source.kind() == BackendErrorKind::Configuration => {
+        LockError::Connect { source, .. } | LockError::Backend { source, .. }
+            if source.kind() == BackendErrorKind::Configuration =>
+        {
             USAGE
         }
         _ => UNAVAILABLE,

@@ -111,7 +111,7 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
         errors.guess(
             Guess::LazyReturn,
             item.sig.fn_token.span,
-            "this function returns a future, which would run after the lock is released; write its type as `Pin<Box<dyn Future<Output = T> + Send + '_>>` and its body as `Box::pin(async move { .. })`, or make it an `async fn` that returns the `T`",
+            "this function returns a future, which would run after the lock is released; write its type as `Pin<Box<dyn Future<Output = T> + Send + 'a>>`, with the lifetime that it has now, and its body as `Box::pin(async move { .. })`, or make it an `async fn` that returns the `T`",
         );
         return false;
     }

@@ -56,6 +56,21 @@ fn wait_covers_an_outage_at_the_start() {
 }
 
 #[test]
+fn evicting_server_that_comes_up_late_is_a_usage_error() {
+    let limited = RedisServer::builder().config("maxmemory", "100mb");
+    let redis = limited.config("maxmemory-policy", "volatile-lru").start();
+    let front = Front::of(&redis);
+    front.is_down.store(true, SeqCst);
+
+    let command = exec(&redis.url_through(front.proxy.port()), &["job", "-w", "10m"], "exit 7");
+    command.wait_for_warning("waiting for the server");
+    front.recover_after_retries();
+
+    let output = command.finish();
+    assert!(output.code == Some(64) && output.stderr.contains("--allow-eviction"), "{output:?}");
+}
+
+#[test]
 fn wait_ends_at_its_limit_or_at_a_permanent_error() {
     let redis = RedisServer::builder().password("word").start();
     let proxy = Proxy::start(redis.port());

@@ -36,7 +36,7 @@ impl<A, B: Lazy<W>, W> Lazy<[W; 3]> for (A, B) {}
 #[diagnostic::on_unimplemented(
     message = "a returned stream, cursor or future does its work after the lock is released",
     label = "this function returns `{Self}`",
-    note = "collect or await it in the body; for a plain `fn` that must return a future, write its type as `Pin<Box<dyn Future<Output = T> + Send + '_>>` and its body as `Box::pin(async move {{ .. }})`",
+    note = "collect or await it in the body; for a plain `fn` that must return a future, write its type as `Pin<Box<dyn Future<Output = T> + Send + 'a>>`, with the lifetime that it has now, and its body as `Box::pin(async move {{ .. }})`",
     note = "if the value does no work that needs the lock, add `allow(lazy_return)` to the attribute"
 )]
 pub trait Finished {}

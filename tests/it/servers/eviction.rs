@@ -110,6 +110,20 @@ async fn lazy_manager_is_refused_until_the_server_is_corrected() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn running_lazy_manager_uses_each_node_after_a_change_of_the_policy() {
+    let cluster = Cluster::start();
+    let locks = LockManager::builder().connect_lazy(&cluster.url()).expect("it is valid");
+    release(locks.lock("job").await.expect("no node evicts")).await;
+
+    for primary in cluster.primaries() {
+        set_policy(primary, "volatile-lru");
+    }
+    for job in 0..30 {
+        release(locks.lock(format!("job:{job}")).await.expect("it only warns")).await;
+    }
+}
+
 #[tokio::test]
 async fn user_who_cannot_read_the_policy_is_accepted() {
     let server = RedisServer::builder().user("app", "word", "~* &* +@all -info").start();

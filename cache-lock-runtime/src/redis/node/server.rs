@@ -192,6 +192,7 @@ impl Server {
         let mut node = Self::with_metrics(endpoint, settings, tokens, self.metrics.clone());
         node.connections = Arc::clone(&self.connections);
         node.capabilities.has_spoken_resp3 = Arc::clone(&self.capabilities.has_spoken_resp3);
+        node.capabilities.is_accepted = Arc::clone(&self.capabilities.is_accepted);
         node.capabilities.sharding.note_cluster();
         node
     }

@@ -20,4 +20,12 @@ async fn only_the_word(index: &Index) -> Result<(), LockError> {
     Ok(())
 }
 
+struct Ulid;
+
+#[cache_lock(prefix = "profile", key = "user:user_id")]
+async fn id_by_its_name(user_id: Ulid) -> Result<(), LockError> {
+    let Ulid = user_id;
+    Ok(())
+}
+
 fn main() {}

@@ -13,7 +13,8 @@ use crate::{
 const RISK: &str = "evicts held locks and recorded values when the server is full, so two callers can \
                     hold one lock, and recorded work can run again";
 
-const REMEDY: &str = "Run `CONFIG SET maxmemory-policy noeviction`, or choose that policy in the \
+const REMEDY: &str = "Run `CONFIG SET maxmemory-policy noeviction` on each primary and replica \
+                      and add it to their configuration files, or choose that policy in the \
                       settings of a managed server. A full server then refuses the writes of all \
                       clients, so if it is also a cache, stop all processes and move the locks to \
                       another server instead";
