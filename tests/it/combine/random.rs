@@ -8,6 +8,7 @@ use std::{
 };
 
 use fastrand::Rng;
+use test_support::eventually;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -132,5 +133,8 @@ async fn items_are_processed_at_most_once_and_for_their_callers(store: TestStore
     );
     let stats = managers[0].stats();
     assert!(stats.group_items > 3 * stats.groups, "{stats:?}");
-    assert_eq!((store.records(), managers[0].in_hand().flights), (0, 0));
+    assert_eq!(managers[0].in_hand().flights, 0);
+
+    // The last body may have been dropped, and the server holds its lock delay.
+    eventually("no record is left", || store.records() == 0).await;
 }

@@ -1,6 +1,6 @@
 //! The README's first program, in a process of its own.
 
-use std::{env, process::Command};
+use std::process::Command;
 
 use test_support::RedisServer;
 
@@ -10,7 +10,7 @@ include!("first_program.rs");
 fn first_program_locks_on_redis() {
     let server = RedisServer::start();
 
-    let output = Command::new(env::current_exe().expect("it has a path"))
+    let output = Command::new(std::env::current_exe().expect("it has a path"))
         .args(["--ignored", "--exact", "--nocapture", "recipes::readme::child"])
         .env("REDIS_URL", server.url())
         .output()
@@ -27,7 +27,7 @@ fn first_program_locks_on_redis() {
 #[test]
 #[ignore = "run by the other test as another process"]
 fn child() {
-    if env::var_os("REDIS_URL").is_some() {
+    if std::env::var_os("REDIS_URL").is_some() {
         main().expect("the server runs");
     }
 }

@@ -106,7 +106,7 @@ async fn lazy_manager_is_refused_until_the_server_is_corrected() {
         for server in &servers {
             server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
         }
-        release(locks.acquire("job", &PATIENT).await.expect("it reconnects")).await;
+        release(locks.acquire("job", &PATIENT).await.expect(&url)).await;
     }
 }
 

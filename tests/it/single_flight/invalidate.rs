@@ -139,7 +139,11 @@ async fn invalidate_during(work: &Work, locks: &LockManager) {
 async fn later_caller_elsewhere_gets_a_new_value(store: TestStore) {
     let (here, there) = (store.manager().await, store.manager().await);
     let work = Work::that_waits();
+
+    // The guard makes both earlier callers wait until the computation begins.
+    let guard = there.acquire("room", &PATIENT).await.expect("it is free");
     let earlier = tokio::spawn(all([(); 2].map(|()| calling(&there, RECORDED, &work))));
+    release(guard).await;
     eventually("it computes", || work.begun() == 1).await;
 
     here.invalidate("room", &RECORDED.lock(ONCE)).await.expect("no failure");

@@ -349,10 +349,18 @@ async fn flight_computes_during_and_after_a_drain() {
 async fn caller_that_joins_late_gets_a_new_unrecordable_value() {
     let (locks, work) = (LockManager::in_memory(), Work::that_waits());
     let options = CACHE.max_size(0);
+
+    // The guards make both callers of a pair wait until their computation begins.
+    let guard = locks.lock("room").await.expect("it is free");
     let early = [(); 2].map(|()| tokio::spawn(super::calling(&locks, options, &work)));
+    drop(guard);
     sleep(ms(10)).await;
+    assert_eq!(work.begun(), 1);
+
     let late = [(); 2].map(|()| tokio::spawn(super::calling(&locks, options, &work)));
-    work.let_go();
+    let (guard, ()) = tokio::join!(biased; locks.lock("room"), async { work.let_go() });
+    sleep(ms(10)).await;
+    drop(guard.expect("the computation ends"));
 
     let outcomes = join_all(early.into_iter().chain(late)).await;
     let values = Vec::from_iter(outcomes.into_iter().map(|it| it.expect("no panic").ok()));

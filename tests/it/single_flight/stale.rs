@@ -166,15 +166,15 @@ async fn refresh_on_a_full_server_warns_at_a_limited_rate() {
 
 #[tokio::test]
 async fn refresh_that_cannot_be_recorded_leaves_the_stale_value() {
-    let locks = cache_lock::LockManager::in_memory();
-    let options = super::LOCKED.record(ms(1)).stale(HOUR);
+    let locks = LockManager::in_memory();
+    let options = LOCKED.record(ms(1)).stale(HOUR);
     let rate = async |computed: f64| {
         let compute = async || Ok::<_, cache_lock::LockError>(computed);
         locks.single_flight("rate", &options, compute).await.expect("no error")
     };
 
     assert_eq!(rate(1.0).await.to_bits(), 1.0_f64.to_bits());
-    tokio::time::sleep(ms(5)).await;
+    sleep(ms(5)).await;
     assert!(rate(f64::NAN).await.is_nan());
     assert_eq!(rate(2.0).await.to_bits(), 2.0_f64.to_bits());
 }
