@@ -1,7 +1,15 @@
 //! A manager refuses a server that evicts.
 
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
 use cache_lock::{BackendErrorKind, LockError, LockManager};
-use test_support::{Cluster, Data, RedisServer, quorum_url};
+use test_support::{Cluster, Data, Proxy, RedisServer, Verdict, quorum_url};
 
 use crate::common::store::{PATIENT, guarded, release};
 
@@ -108,6 +116,43 @@ async fn lazy_manager_is_refused_until_the_server_is_corrected() {
         }
         release(locks.acquire("job", &PATIENT).await.expect(&url)).await;
     }
+}
+
+async fn assert_refused(locks: &LockManager) {
+    let error = locks.acquire("job", &PATIENT).await.expect_err("it is refused");
+    assert!(error.to_string().contains("`maxmemory-policy volatile-lru`"), "{error}");
+}
+
+/// A load balancer without a server closes each connection at its first request.
+#[tokio::test(flavor = "multi_thread")]
+async fn lazy_manager_is_refused_wherever_an_outage_ends() {
+    let server = RedisServer::start();
+    set_policy(&server, "volatile-lru");
+
+    for closed in 1..=12 {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let proxy = Proxy::with_rule(server.port(), move |_, _| {
+            if requests.fetch_add(1, SeqCst) < closed { Verdict::Close("") } else { Verdict::Pass }
+        });
+
+        let url = server.url_through(proxy.port());
+        assert_refused(&LockManager::builder().connect_lazy(&url).expect("it is valid")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lazy_manager_is_refused_by_a_server_that_was_loading() {
+    let limited = RedisServer::builder().config("maxmemory", "100mb");
+    let server = limited.config("maxmemory-policy", "volatile-lru").start();
+    server.cli(&["SET", "data", "1"]);
+    server.restart_loading();
+
+    let locks = LockManager::builder().connect_lazy(&server.url()).expect("it is valid");
+    let error = locks.acquire("job", &PATIENT.timeout(Duration::from_millis(300))).await;
+    assert!(error.expect_err("it is loading").is_retryable());
+
+    server.finish_loading();
+    assert_refused(&locks).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

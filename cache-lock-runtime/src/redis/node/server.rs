@@ -127,8 +127,6 @@ pub(crate) struct Session {
     /// The server's refusal of PUBLISH.
     pub(super) cannot_publish: Option<RedisError>,
     pub(super) dialect: Dialect,
-    /// The port has never replied, not even in this handshake.
-    pub(super) is_untried: bool,
     /// The server process, which only a quorum checks.
     pub(crate) run_id: Option<String>,
     /// Counts it among the server's connections.
@@ -323,21 +321,24 @@ impl Server {
     /// Logs in and probes the server. A proxy may close the connection at the probe, so each retry
     /// sends less.
     async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
-        let Capabilities { closed_at_probe, closes_at_hello, .. } = &self.capabilities;
+        let Capabilities { closed_at_probe, closes_at_hello, is_accepted, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
+        let mut needs_policy = !self.settings.allows_eviction && !is_accepted.load(Relaxed);
 
         loop {
+            let skips_script = closed_at_probe.load(Relaxed);
             let mut session = self.log_in(address, Names::Send).await?;
             let channel = self.tokens.channel();
             match self.capabilities.probe(&mut session.connection, &channel, self.name()).await {
                 // Without a login, a long command would only get a protocol error, which does not
-                // mention the missing password.
-                Ok(Some(refusal)) if refusal.code() == Some("NOAUTH") => {
+                // mention the missing password. A server that is loading hides its eviction policy.
+                Ok(Some(refusal)) if matches!(refusal.code(), Some("NOAUTH" | "LOADING")) => {
                     return Err(describe(refusal));
                 }
-                // The server may have been restarting when it closed the connections at `HELLO`.
-                // Now it is known to run.
+                // The server may have been restarting when it closed the connections at `HELLO` or
+                // at the script. Now it is known to run.
                 Ok(_) if session.dialect == Dialect::Minimal && !lacks_hello => lacks_hello = true,
+                Ok(_) if skips_script && needs_policy => needs_policy = false,
                 Ok(refusal) => {
                     // A busy server says nothing about rights.
                     if refusal.as_ref().is_none_or(is_denied) {
@@ -348,9 +349,12 @@ impl Server {
                 }
                 Err(_) if session.dialect == Dialect::Minimal => {
                     let mut session = self.log_in(address, Names::Send).await?;
-                    if session.dialect == Dialect::Minimal
-                        && self.capabilities.probe_shard(&mut session.connection, self.name()).await
-                    {
+                    if session.dialect != Dialect::Minimal {
+                        continue;
+                    }
+
+                    let probe = self.capabilities.probe_shard(&mut session.connection, self.name());
+                    if probe.await.map_err(|error| self.explain_closing(error, address))? {
                         self.tokens.set_silent(SilenceReason::Publish, true);
                         return Ok(session);
                     }
@@ -359,6 +363,11 @@ impl Server {
                 Err(error) => return Err(describe(error)),
             }
         }
+    }
+
+    /// A port that has replied before does not expect TLS.
+    fn explain_closing(&self, error: BackendError, address: &Address) -> BackendError {
+        if self.has_replied.load(Relaxed) { error } else { with_tls_hint(error, address) }
     }
 
     /// Opens a connection in the richest dialect that the server accepts.
@@ -399,11 +408,7 @@ impl Server {
                     }
 
                     if is_last {
-                        let error = refusal.describe(address, login);
-                        if self.has_replied.load(Relaxed) {
-                            return Err(error);
-                        }
-                        return Err(with_tls_hint(error, address));
+                        return Err(self.explain_closing(refusal.describe(address, login), address));
                     }
 
                     if has_reached_limit {
@@ -431,7 +436,7 @@ impl Server {
         }
         self.capabilities.sharding.note_protocol(dialect != Dialect::Resp3);
         self.capabilities.closes_at_hello.store(dialect == Dialect::Minimal, Relaxed);
-        let had_replied = self.has_replied.fetch_or(dialect != Dialect::Minimal, Relaxed);
+        self.has_replied.fetch_or(dialect != Dialect::Minimal, Relaxed);
 
         Ok(Session {
             connection,
@@ -439,7 +444,6 @@ impl Server {
             renewal: credentials.as_ref().and_then(Credentials::renewal),
             cannot_publish: None,
             dialect,
-            is_untried: dialect == Dialect::Minimal && !had_replied,
             run_id: None,
             _open: Arc::downgrade(&self.connections),
             _gauge: self.metrics.connection(),

@@ -11,7 +11,7 @@ use crate::{
         connection::Connection,
         failure::{self, describe, is_over},
     },
-    types::error::BackendErrorKind,
+    types::error::{BackendError, BackendErrorKind},
 };
 
 /// The key that the probe and a ping name if the server refuses scripts without keys. It is never
@@ -34,7 +34,7 @@ const SHARD_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Capabilities {
     /// Finds out what scripts may do, and whether the server is a cluster. Returns the server's
-    /// refusal to publish on `channel`, if any.
+    /// refusal to publish on `channel`, if any, or `LOADING` if the eviction policy is still unknown.
     ///
     /// The script names no key at first, since an ACL may forbid any key and a node may not have
     /// its slot. A server that requires one costs a second round trip.
@@ -77,6 +77,9 @@ impl Capabilities {
                 self.note_eviction(&values, server);
             }
             Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
+            Err(error) if error.code() == Some("LOADING") && !self.is_accepted.load(Relaxed) => {
+                return Ok(Some(error));
+            }
             // Another error, such as BUSY, says nothing about rights.
             _ => {}
         }
@@ -98,25 +101,31 @@ impl Capabilities {
     }
 
     /// Looks for eviction once behind a proxy that only passes commands with a key, as twemproxy
-    /// does. Returns false if the connection has become unusable.
+    /// does. Returns false if the connection has become unusable, since the shard is silent.
     pub(in crate::redis::node) async fn probe_shard(
         &self,
         connection: &mut Connection,
         server: &str,
-    ) -> bool {
+    ) -> Result<bool, BackendError> {
         if self.has_probed_shard.swap(true, Relaxed) {
-            return true;
+            return Ok(true);
         }
 
         let script = probe_script(&[PROBE_KEY], PROBE_KEY);
         let Ok(reply) = timeout(SHARD_TIMEOUT, connection.request(&script)).await else {
-            return false;
+            return Ok(false);
         };
 
-        if let Ok(Value::Array(values)) = &reply {
-            self.note_eviction(values, server);
+        match reply {
+            Ok(Value::Array(values)) => self.note_eviction(&values, server),
+            // A load balancer without a server looks like such a proxy until here.
+            Err(error) if is_over(&error) => {
+                self.has_probed_shard.store(false, Relaxed);
+                return Err(describe(error));
+            }
+            _ => {}
         }
-        !reply.as_ref().is_err_and(is_over)
+        Ok(true)
     }
 }
 
