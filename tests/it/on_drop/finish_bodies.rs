@@ -30,6 +30,7 @@ simulated! {
         running_body_may_make_further_calls,
         body_that_depends_on_a_new_call_finishes,
         overlapping_long_bodies_end_uncut,
+        waiter_that_leads_after_the_drop_keeps_no_flight_waiting,
         caller_of_the_body_sees_its_result,
         hung_body_is_cut_off_after_its_lease_length,
         max_hold_replaces_that_bound,
@@ -262,6 +263,30 @@ async fn overlapping_long_bodies_end_uncut(store: TestStore) {
     sleep(ms(1600)).await;
     assert_eq!(Arc::strong_count(&shop.writes), 1);
     assert_eq!(dropped_bodies(&log), [""; 0]);
+}
+
+async fn waiter_that_leads_after_the_drop_keeps_no_flight_waiting(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    let fly = async |shop: Shop, value: Result<u32, ()>| {
+        let compute = async move || {
+            sleep(ms(100)).await;
+            value
+        };
+        shop.locks.single_flight("price", &SingleFlight::new(), compute).await.ok()
+    };
+
+    let failing = tokio::spawn(fly(shop.clone(), Err(())));
+    sleep(ms(5)).await;
+    shop.disconnect(async move |shop| {
+        let slow = shop.locks.run("job:1", &PATIENT, async |_| sleep(5 * SECOND).await);
+        tokio::join!(slow, fly(shop.clone(), Ok(1)))
+    })
+    .await;
+
+    let started = Instant::now();
+    assert_eq!(fly(shop, Ok(2)).await, Some(1));
+    assert_within(started.elapsed(), ms(140)..=ms(170));
+    assert_eq!(failing.await.expect("no panic"), None);
 }
 
 async fn running_body_may_make_further_calls(store: TestStore) {
