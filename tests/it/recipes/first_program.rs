@@ -9,7 +9,8 @@ async fn publish_report(day: u32) -> Result<(), LockError> {
 #[tokio::main]
 async fn main() -> Result<(), LockError> {
     let url = std::env::var("REDIS_URL").unwrap_or("redis://127.0.0.1/".into());
-    LockManager::builder().namespace("locks").connect(&url).await?.install()?;
+    let locks = LockManager::builder().namespace("locks").connect(&url).await?;
+    locks.install()?;
 
     publish_report(7).await
 }
