@@ -39,6 +39,7 @@ pub(crate) trait Values: Send + Sync {
 pub(crate) enum Read<'a> {
     /// A proxy may send it to a replica, so it may miss a value that exists. The remaining time may
     /// cost another command.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has plain commands"))]
     Unlocked { wants_time: bool },
     /// It misses no value. If the token holds the lock, it also deletes the note of an invalidation,
     /// which has preceded the holder's computation.

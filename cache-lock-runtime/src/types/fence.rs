@@ -34,6 +34,7 @@ use std::{fmt, str::FromStr};
 /// Martin Kleppmann describes fencing tokens in *How to do distributed locking* (2016). Burrows
 /// calls them "sequencers" in *The Chubby lock service* (2006).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct FencingToken(i64);
 
 impl FencingToken {
@@ -126,19 +127,5 @@ impl FromStr for FencingToken {
 impl From<FencingToken> for i64 {
     fn from(token: FencingToken) -> Self {
         token.0
-    }
-}
-
-#[cfg(feature = "serde")]
-impl serde::Serialize for FencingToken {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_i64(self.0)
-    }
-}
-
-#[cfg(feature = "serde")]
-impl<'de> serde::Deserialize<'de> for FencingToken {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        <i64 as serde::Deserialize>::deserialize(deserializer).map(Self)
     }
 }

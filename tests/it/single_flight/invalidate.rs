@@ -203,6 +203,7 @@ async fn value_after_held_reply(
     later.expect("no error")
 }
 
+#[expect(clippy::async_yields_async, reason = "the earlier call is left running")]
 async fn later_caller_shares_no_earlier_read() {
     let later = value_after_held_reply(async |locks, proxy, work| {
         work.let_go();
@@ -214,6 +215,7 @@ async fn later_caller_shares_no_earlier_read() {
     assert_eq!(later.await, 2);
 }
 
+#[expect(clippy::async_yields_async, reason = "the earlier call is left running")]
 async fn later_caller_shares_no_earlier_write() {
     let later = value_after_held_reply(async |locks, proxy, work| {
         let load_script = async || Ok::<_, LockError>(0);
