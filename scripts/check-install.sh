@@ -12,14 +12,22 @@ trap 'rm -rf "$outside"' EXIT
 ln -s "$root" "$outside/cache-lock"
 cargo new --quiet --vcs none "$outside/shop"
 sed -n '/^\[dependencies\]$/,/^```$/{/ = /p;}' README.md >>"$outside/shop/Cargo.toml"
-cp examples/checkout.rs "$outside/shop/src/main.rs"
-mkdir "$outside/shop/examples"
-cp examples/group_sale.rs tests/databases/src/flash_sale.rs "$outside/shop/examples"
 # The same lock file lets cargo reuse most dependencies that it has already checked.
 cp Cargo.lock "$outside/shop"
 
-echo "as a path dependency"
-(cd "$outside/shop" && cargo check --quiet --bins --examples)
+echo "the first program"
+sed -n '/^```rust$/,/^```$/{/^```$/q;/^```/!p;}' README.md >"$outside/shop/src/main.rs"
+(cd "$outside/shop" && cargo check --quiet)
+
+echo "the examples with MongoDB"
+add=(cargo add cache-lock mongodb@3 serde@1 tracing-subscriber@0.3 -F cache-lock/mongodb -F serde@1/derive)
+grep -qF "${add[*]}" README.md
+cp examples/checkout.rs "$outside/shop/src/main.rs"
+mkdir "$outside/shop/examples"
+cp examples/group_sale.rs tests/databases/src/flash_sale.rs "$outside/shop/examples"
+# The first check has removed the other crates from the lock file.
+cp Cargo.lock "$outside/shop"
+(cd "$outside/shop" && "${add[@]}" --quiet && cargo check --quiet --bins --examples)
 
 echo "a missing feature"
 cat >"$outside/shop/examples/fleet.rs" <<'END'

@@ -60,7 +60,10 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
         let needed = if rule == Rule::SlowHandOvers { HAND_OFFS } else { 1 };
 
         let is_void = history.is_quorum
-            && matches!(rule, Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue);
+            && matches!(
+                rule,
+                Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue | Rule::InvalidatedValue
+            );
         // In memory and on a quorum, the calls of a fleet form groups only within their process.
         let is_local = (history.is_quorum || run.in_process)
             && matches!(rule, Rule::ItemRanTwice | Rule::RefusedItemRan | Rule::WrongFleetResults);
