@@ -1,11 +1,8 @@
 //! A manager refuses a server that evicts.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::SeqCst},
 };
 
 use cache_lock::{BackendErrorKind, LockError, LockManager};
@@ -141,18 +138,20 @@ async fn lazy_manager_is_refused_wherever_an_outage_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lazy_manager_is_refused_by_a_server_that_was_loading() {
+async fn policy_of_a_server_that_is_loading_is_checked() {
     let limited = RedisServer::builder().config("maxmemory", "100mb");
     let server = limited.config("maxmemory-policy", "volatile-lru").start();
     server.cli(&["SET", "data", "1"]);
     server.restart_loading();
 
-    let locks = LockManager::builder().connect_lazy(&server.url()).expect("it is valid");
-    let error = locks.acquire("job", &PATIENT.timeout(Duration::from_millis(300))).await;
-    assert!(error.expect_err("it is loading").is_retryable());
+    let error = LockManager::connect(&server.url()).await.expect_err("it evicts");
+    assert!(error.to_string().contains("`maxmemory-policy volatile-lru`"), "{error}");
+    assert_refused(&LockManager::builder().connect_lazy(&server.url()).expect("it is valid")).await;
 
+    let allowing = LockManager::builder().allow_eviction(true);
+    let locks = allowing.connect(&server.url()).await.expect("it need not wait for the data");
     server.finish_loading();
-    assert_refused(&locks).await;
+    release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

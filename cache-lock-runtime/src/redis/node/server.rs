@@ -323,7 +323,7 @@ impl Server {
     async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
         let Capabilities { closed_at_probe, closes_at_hello, is_accepted, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
-        let mut needs_policy = !self.settings.allows_eviction && !is_accepted.load(Relaxed);
+        let mut needs_policy = !is_accepted.load(Relaxed);
 
         loop {
             let skips_script = closed_at_probe.load(Relaxed);
@@ -331,8 +331,8 @@ impl Server {
             let channel = self.tokens.channel();
             match self.capabilities.probe(&mut session.connection, &channel, self.name()).await {
                 // Without a login, a long command would only get a protocol error, which does not
-                // mention the missing password. A server that is loading hides its eviction policy.
-                Ok(Some(refusal)) if matches!(refusal.code(), Some("NOAUTH" | "LOADING")) => {
+                // mention the missing password.
+                Ok(Some(refusal)) if refusal.code() == Some("NOAUTH") => {
                     return Err(describe(refusal));
                 }
                 // The server may have been restarting when it closed the connections at `HELLO` or

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use redis::Value;
+use redis::{FromRedisValue as _, InfoDict, Value};
 
 use super::Capabilities;
 use crate::{
@@ -20,11 +20,12 @@ const REMEDY: &str = "Run `CONFIG SET maxmemory-policy noeviction` on each prima
                       another server instead";
 
 impl Capabilities {
-    pub(super) fn note_eviction(&self, probed: &[Value], server: &str) {
-        let [_, _, _, Value::BulkString(policy)] = probed else { return };
-        let policy = &*String::from_utf8_lossy(policy);
+    /// `info` is the reply to `INFO memory`.
+    pub(super) fn note_eviction(&self, info: Option<&Value>, server: &str) {
+        let Some(Ok(info)) = info.map(InfoDict::from_redis_value_ref) else { return };
+        let policy = &*info.get::<String>("maxmemory_policy").unwrap_or_default();
 
-        let evicts = !["", "noeviction"].contains(&policy);
+        let evicts = !["", "noeviction"].contains(&policy) && info.get("maxmemory") != Some(0_u64);
         *self.evicting_policy.lock() = evicts.then(|| policy.to_owned());
 
         if evicts && self.eviction_warning.admit() {

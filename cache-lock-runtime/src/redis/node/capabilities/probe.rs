@@ -19,13 +19,12 @@ use crate::{
 pub(in crate::redis::node) const PROBE_KEY: &str = "cache-lock:probe";
 
 /// Changes nothing. Returns why TIME, PUBSUB NUMSUB and GET are refused, or an empty string for
-/// each. The last value is the eviction policy, unless it is unknown or memory is unlimited.
+/// each. The last value is the text of `INFO memory`, unless that is refused too.
 const PROBE: &str = "local time, count = redis.pcall('TIME'), redis.pcall('PUBSUB', 'NUMSUB', ARGV[1]) \
                      local get = redis.pcall('GET', KEYS[1] or ARGV[1]) \
                      local _, info = pcall(redis.pcall, 'INFO', 'memory') \
-                     local policy = type(info) == 'string' and not string.find(info, 'maxmemory:0%s') \
-                       and string.match(info, 'maxmemory_policy:(%S+)') \
-                     return {time.err or '', count.err or '', type(get) == 'table' and get.err or '', policy or ''}";
+                     if type(info) ~= 'string' then info = '' end \
+                     return {time.err or '', count.err or '', type(get) == 'table' and get.err or '', info}";
 
 /// How long the probe waits for a shard behind a proxy. With more, a silent shard keeps a new
 /// manager from the other shards for longer. With less, the eviction policy of a distant shard goes
@@ -34,7 +33,7 @@ const SHARD_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Capabilities {
     /// Finds out what scripts may do, and whether the server is a cluster. Returns the server's
-    /// refusal to publish on `channel`, if any, or `LOADING` if the eviction policy is still unknown.
+    /// refusal to publish on `channel`, if any.
     ///
     /// The script names no key at first, since an ACL may forbid any key and a node may not have
     /// its slot. A server that requires one costs a second round trip.
@@ -74,11 +73,13 @@ impl Capabilities {
         match probed {
             Ok(Value::Array(values)) => {
                 self.note_rights(&values, server);
-                self.note_eviction(&values, server);
+                self.note_eviction(values.last(), server);
             }
             Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
-            Err(error) if error.code() == Some("LOADING") && !self.is_accepted.load(Relaxed) => {
-                return Ok(Some(error));
+            // Such a server runs no script, but replies to `INFO`.
+            Err(error) if error.code() == Some("LOADING") => {
+                let info = connection.request(cmd("INFO").arg("memory")).await;
+                self.note_eviction(info.as_ref().ok(), server);
             }
             // Another error, such as BUSY, says nothing about rights.
             _ => {}
@@ -117,7 +118,7 @@ impl Capabilities {
         };
 
         match reply {
-            Ok(Value::Array(values)) => self.note_eviction(&values, server),
+            Ok(Value::Array(values)) => self.note_eviction(values.last(), server),
             // A load balancer without a server looks like such a proxy until here.
             Err(error) if is_over(&error) => {
                 self.has_probed_shard.store(false, Relaxed);
