@@ -4,6 +4,7 @@ mod batches;
 mod body;
 mod cancellation;
 mod deadlines;
+mod ends;
 mod exclusion;
 mod fencing;
 mod hold_at_least;

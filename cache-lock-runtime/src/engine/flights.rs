@@ -190,7 +190,8 @@ impl Flights {
 
     /// The number of flights, including those whose values are kept.
     pub(crate) fn len(&self) -> usize {
-        self.table.lock().by_key.values().map(SmallVec::len).sum()
+        // A key without a flight would be a leak too.
+        self.table.lock().by_key.values().map(|entries| entries.len().max(1)).sum()
     }
 }
 

@@ -38,6 +38,7 @@ simulated! {
         calls_count_by_their_outcomes,
         set_counts_as_one_call,
         waiters_and_hand_overs_count,
+        section_that_a_shutdown_has_ended_counts_once,
         renewals_count_by_their_outcomes;
     alone:
         requests_and_connections_leave_their_gauges,
@@ -103,6 +104,35 @@ async fn calls_count_by_their_outcomes(store: TestStore) {
     let of_locks = numbers.iter().map(|(name, number)| (name.as_str(), *number));
     let of_locks = of_locks.filter(|(name, _)| name.contains("prefix=")).collect::<Vec<_>>();
     assert_eq!(of_locks, expected);
+}
+
+async fn section_that_a_shutdown_has_ended_counts_once(store: TestStore) {
+    let recorder = recorder();
+    let _local = set_default_local_recorder(&recorder);
+    let locks = store.manager().await;
+
+    let guard = locks.acquire("job:1", &PATIENT).await.expect("it is free");
+    let mut parked = Box::pin(locks.run("job:2", &PATIENT, async |_| pending::<()>().await));
+    tokio::time::timeout(ms(100), &mut parked).await.expect_err("it never ends");
+
+    locks.shutdown().await;
+    guard.release().await.expect("it sends nothing");
+    drop(parked);
+    assert_eq!(number(&recorder, "cache_lock_hold_seconds_count{prefix=job}"), 2.0);
+}
+
+#[cfg(feature = "serde")]
+#[tokio::test]
+async fn failed_invalidations_count() {
+    let recorder = recorder();
+    let _local = set_default_local_recorder(&recorder);
+    let store = cache_lock::MemoryStore::new();
+    let locks = LockManager::builder().in_memory(store.clone()).expect("it is valid");
+
+    store.fail();
+    let recorded = SingleFlight::new().lock(PATIENT.timeout(Duration::ZERO)).record(SHORT);
+    locks.invalidate("job:1", &recorded).await.expect_err("it is down");
+    assert_eq!(number(&recorder, "cache_lock_failed_requests_total{prefix=job}"), 1.0);
 }
 
 #[tokio::test]

@@ -239,7 +239,8 @@ async fn body_that_depends_on_a_new_call_finishes(store: TestStore) {
     })
     .await;
 
-    sleep(SECOND / 2).await;
+    // The call goes on after a tenth of `expire`.
+    sleep(ms(250)).await;
     assert_eq!(shop.take_writes(), ["stock", "stock", "order", "order"]);
     assert_eq!(dropped_bodies(&log), [""; 0]);
 }

@@ -29,6 +29,7 @@ simulated! {
         order_returns_if_all_callers_can_be_served,
         only_a_repeated_and_recent_age_is_passed_over,
         waiter_that_is_passed_over_gets_the_lock_later,
+        waiters_for_a_permit_keep_their_order,
         fair_waiters_keep_their_order;
 }
 
@@ -218,4 +219,30 @@ async fn waiter_that_is_passed_over_gets_the_lock_later(store: TestStore) {
 
 async fn fair_waiters_keep_their_order(store: TestStore) {
     assert_eq!(order(&store, PATIENT.fair(true), 2, ms(0)).await, [1500, 950, 300]);
+}
+
+/// A permit has no lock delay, so one drop does not cause the next.
+async fn waiters_for_a_permit_keep_their_order(store: TestStore) {
+    let locks = warm_manager(&store).await;
+    let permit = async || locks.acquire_permit("hot", 1, &PATIENT).await.expect("it is released");
+    let holder = permit().await;
+
+    for _ in 0..2 {
+        assert!(timeout(SECOND, permit()).await.is_err());
+    }
+
+    let start = Instant::now();
+    let served = async |arrival| {
+        sleep(arrival).await;
+        let _permit = permit().await;
+        sleep(BODY).await;
+        start.elapsed()
+    };
+    let release = async {
+        sleep(ms(950)).await;
+        drop(holder);
+    };
+
+    let (older, younger, ()) = tokio::join!(served(ms(0)), served(ms(650)), release);
+    assert!(older < younger, "{older:?}, {younger:?}");
 }

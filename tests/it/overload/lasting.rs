@@ -22,6 +22,7 @@ simulated! {
         shorter_timeout_keeps_the_capacity,
         overload_is_reported_although_each_drop_pauses_the_key,
         rare_late_drops_are_no_overload,
+        twenty_drops_right_after_a_long_wait_are_an_overload,
         calls_count_until_their_group_starts,
         calls_of_a_member_count_until_their_results_arrive;
 }
@@ -200,6 +201,31 @@ async fn rare_late_drops_are_no_overload(store: TestStore) {
         assert!(matches!(tokio::join!(biased; holder, impatient), (Ok(()), Err(_))));
     }
     assert!(!has_warned(&log));
+}
+
+async fn twenty_drops_right_after_a_long_wait_are_an_overload(store: TestStore) {
+    // Each call has its own key, so none is passed over.
+    let warnings = async |drops: usize, waited: Duration, held: Duration| {
+        let log = Log::record();
+        let locks = store.manager().await;
+        let options = OPTIONS.on_drop(OnDrop::Cancel);
+
+        for key in (0..drops).map(|number| format!("hot:{number}")) {
+            let holder = locks.run(&*key, &options, async |_| sleep(waited).await);
+            let late =
+                timeout(waited + held, locks.run(&*key, &options, async |_| sleep(BODY).await));
+            assert!(matches!(tokio::join!(biased; holder, late), (Ok(()), Err(_))));
+        }
+
+        wait_until_idle(&locks).await;
+        log.matching(|record| record.field("warning") == "\"overload\"").len()
+    };
+
+    assert_eq!(warnings(19, ms(600), ms(30)).await, 0);
+    assert_eq!(warnings(20, ms(600), ms(30)).await, 1);
+    assert_eq!(warnings(20, ms(400), ms(30)).await, 0, "the wait is short");
+    assert_eq!(warnings(20, ms(600), ms(150)).await, 0, "the body has had its time");
+    assert!(warnings(80, ms(600), ms(30)).await < 30, "the warnings are limited");
 }
 
 /// Starts three calls with a limit of two, one after another. Returns how many were admitted.

@@ -18,6 +18,7 @@ use crate::common::{
     proxied::{behind_proxy, connect_through},
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, on_each_store_but_quorum, release},
+    timing::warm_manager,
 };
 
 on_each_store_but_quorum!(
@@ -34,14 +35,21 @@ simulated! {
         running_computation_leaves_no_record,
         running_refresh_leaves_no_record,
         computation_that_has_lost_its_lock_records_nothing,
+        former_holder_does_not_overwrite_the_next_one,
         marker_of_an_unrecordable_value_is_deleted,
         later_caller_elsewhere_gets_a_new_value,
         other_version_still_records,
+        read_without_the_lock_keeps_the_note,
+        holder_with_waiters_deletes_an_earlier_note,
+        new_record_outlasts_the_one_that_it_replaces,
+        flight_that_waits_for_its_lock_stays,
         invalidations_add_no_computations;
     each_store: kept_values_are_dropped, earlier_waiter_takes_over_from_a_dropped_leader, later_callers_share_a_new_computation;
     [quorum]: quorum_has_no_record_to_delete;
     alone:
         outage_is_an_error,
+        invalid_key_is_an_error,
+        kept_value_may_use_its_manager_when_it_is_dropped,
         short_outage_is_waited_out,
         refused_request_is_an_error,
         unanswered_request_is_an_error,
@@ -170,6 +178,99 @@ async fn invalidations_add_no_computations(store: TestStore) {
 
     assert_eq!(first.await.expect("no panic").ok(), Some(1));
     assert_eq!(sorted(&all(later).await).0, [2; 10]);
+}
+
+async fn read_without_the_lock_keeps_the_note(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
+    let work = Work::that_waits();
+    let computing = tokio::spawn(calling(&there, RECORDED, &work));
+    eventually("it computes", || work.begun() == 1).await;
+
+    here.invalidate("room", &RECORDED).await.expect("no failure");
+    let later = tokio::spawn(calling(&here, RECORDED, &work));
+    sleep(ms(100)).await;
+    work.let_go();
+
+    assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+    assert_eq!(later.await.expect("no panic").ok(), Some(2));
+}
+
+async fn holder_with_waiters_deletes_an_earlier_note(store: TestStore) {
+    let (here, work) = (store.manager().await, Work::that_is_done());
+    let mut others = Vec::new();
+    for _ in 0..3 {
+        others.push(warm_manager(&store).await);
+    }
+
+    let guard = here.acquire("room", &PATIENT).await.expect("it is free");
+    here.invalidate("room", &RECORDED).await.expect("no failure");
+    let calls = Vec::from_iter(others.iter().map(|locks| calling(locks, RECORDED, &work)));
+    let calls = tokio::spawn(all(calls));
+    sleep(ms(100)).await;
+    release(guard).await;
+
+    assert_eq!(sorted(&calls.await.expect("no panic")).0, [1; 3]);
+}
+
+async fn new_record_outlasts_the_one_that_it_replaces(store: TestStore) {
+    let (locks, work) = (store.manager().await, Work::that_is_done());
+    let options = LOCKED.record(ms(1000)).stale(ms(500));
+    let value_after = async |pause| {
+        sleep(ms(pause)).await;
+        call(locks.clone(), options, work.clone()).await.expect("no error")
+    };
+
+    assert_eq!([value_after(0).await, value_after(1100).await], [1, 2]);
+    assert_eq!(value_after(600).await, 2, "after a refresh");
+
+    locks.invalidate("room", &options).await.expect("no failure");
+    assert_eq!([value_after(200).await, value_after(800).await], [3, 3], "after an invalidation");
+}
+
+async fn flight_that_waits_for_its_lock_stays(store: TestStore) {
+    let (locks, work) = (store.manager().await, Work::that_is_done());
+    let guard = locks.acquire("room", &PATIENT).await.expect("it is free");
+
+    let earlier = calling(&locks, LOCKED, &work);
+    locks.invalidate("room", &LOCKED).await.expect("no failure");
+    let calls = tokio::spawn(all([earlier, calling(&locks, LOCKED, &work)]));
+    release(guard).await;
+    assert_eq!(sorted(&calls.await.expect("no panic")).0, [1; 2]);
+
+    locks.invalidate("room", &LOCKED).await.expect("no failure");
+    assert_eq!(locks.in_hand().flights, 0);
+}
+
+async fn invalid_key_is_an_error() {
+    let error = LockManager::in_memory().invalidate("", &LOCAL).await.expect_err("it is empty");
+    assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+}
+
+async fn kept_value_may_use_its_manager_when_it_is_dropped() {
+    struct Value(LockManager, Arc<AtomicUsize>);
+    impl Drop for Value {
+        fn drop(&mut self) {
+            self.1.store(self.0.in_hand().flights, Ordering::SeqCst);
+        }
+    }
+
+    let locks = LockManager::in_memory();
+    let flights = Arc::new(AtomicUsize::new(1));
+    let compute = async || Ok::<_, LockError>(Arc::new(Value(locks.clone(), Arc::clone(&flights))));
+    drop(locks.single_flight("room", &LOCAL.keep(HOUR), compute).await.expect("no error"));
+
+    locks.invalidate("room", &LOCAL).await.expect("no failure");
+    assert_eq!(flights.load(Ordering::SeqCst), 0);
+}
+
+#[tokio::test]
+async fn it_may_be_the_first_call_of_a_lazy_manager() {
+    let server = RedisServer::start();
+    server.cli(&["SET", "room:{room}:result", "1"]);
+
+    let locks = LockManager::builder().connect_lazy(&server.url()).expect("it is valid");
+    locks.invalidate("room", &RECORDED).await.expect("no failure");
+    assert_eq!(server.cli(&["KEYS", "*"]), "");
 }
 
 async fn other_version_still_records(store: TestStore) {
@@ -321,6 +422,24 @@ async fn running_refresh_leaves_no_record(store: TestStore) {
 
     assert_eq!(refreshing.await.expect("no panic").ok(), Some(1));
     assert_eq!(call(here, options, work).await.ok(), Some(2));
+}
+
+async fn former_holder_does_not_overwrite_the_next_one(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
+    let (former, next) = (Work::that_waits(), Work::that_waits().failing(1));
+    let computing =
+        tokio::spawn(calling(&there, RECORDED.lock(PATIENT.on_lost(OnLost::Finish)), &former));
+    eventually("it computes", || former.begun() == 1).await;
+
+    here.force_release("room").await.expect("no failure").expect("it was held");
+    let failing = tokio::spawn(calling(&here, RECORDED, &next));
+    eventually("the next one computes", || next.begun() == 1).await;
+
+    former.let_go();
+    assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+    next.let_go();
+    failing.await.expect("no panic").expect_err("it fails");
+    assert_eq!(value(&here, &next).await, 2);
 }
 
 async fn computation_that_has_lost_its_lock_records_nothing(store: TestStore) {

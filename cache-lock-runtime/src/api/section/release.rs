@@ -165,3 +165,24 @@ async fn wait_for_reply(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        ReleaseOutcome::{AlreadyExpired, Released, Unknown},
+        *,
+    };
+
+    #[test]
+    fn worst_outcome_counts_in_any_order() {
+        for (better, worse) in
+            [(Released, Unknown), (Released, AlreadyExpired), (Unknown, AlreadyExpired)]
+        {
+            for outcomes in [[better, worse], [worse, better]] {
+                let mut releases = Releases::submit(&mut [].into_iter(), false);
+                outcomes.into_iter().for_each(|outcome| releases.note(outcome));
+                assert_eq!(releases.outcome, worse);
+            }
+        }
+    }
+}
