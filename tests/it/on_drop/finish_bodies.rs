@@ -4,6 +4,7 @@ use std::{
     future::pending,
     ops::ControlFlow,
     sync::{Arc, Mutex},
+    task::Poll,
     time::Duration,
 };
 
@@ -446,4 +447,15 @@ async fn call_that_blocks_a_dropped_request_does_not_hang() {
 
     leave.send(()).expect("the body still runs");
     assert_eq!(timeout(60 * SECOND, has_ended).await, Ok(Ok(true)));
+}
+
+#[tokio::test]
+async fn request_is_dropped_when_it_completes() {
+    let permit = Arc::new(());
+    let held = Arc::clone(&permit);
+    let mut request =
+        finish_bodies(std::future::poll_fn(move |_| Poll::Ready(Arc::strong_count(&held))));
+
+    assert_eq!((&mut request).await, 2);
+    assert_eq!(Arc::strong_count(&permit), 1);
 }

@@ -35,6 +35,7 @@ simulated! {
         running_computation_leaves_no_record,
         running_refresh_leaves_no_record,
         computation_that_has_lost_its_lock_records_nothing,
+        computation_that_outlasts_its_lease_records_nothing,
         former_holder_does_not_overwrite_the_next_one,
         marker_of_an_unrecordable_value_is_deleted,
         later_caller_elsewhere_gets_a_new_value,
@@ -440,6 +441,18 @@ async fn former_holder_does_not_overwrite_the_next_one(store: TestStore) {
     next.let_go();
     failing.await.expect("no panic").expect_err("it fails");
     assert_eq!(value(&here, &next).await, 2);
+}
+
+async fn computation_that_outlasts_its_lease_records_nothing(store: TestStore) {
+    let locks = store.manager().await;
+    let options = RECORDED.lock(PATIENT.expire(ms(1000)).renew(false).on_lost(OnLost::Finish));
+    let slow = async || {
+        sleep(ms(1500)).await;
+        Ok::<_, LockError>(7_usize)
+    };
+
+    assert_eq!(locks.single_flight("room", &options, slow).await.ok(), Some(7));
+    assert_eq!(value(&locks, &Work::that_is_done()).await, 1);
 }
 
 async fn computation_that_has_lost_its_lock_records_nothing(store: TestStore) {

@@ -101,3 +101,15 @@ impl Values {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_lock_gets_no_note() {
+        let store = MemoryStore::new();
+        store.invalidate(&ValueName { key: "room".into(), version: 0 });
+        assert!(store.records.lock().values.notes.is_empty());
+    }
+}
