@@ -16,6 +16,7 @@ sed -n '/^\[dependencies\]$/,/^```$/{/ = /p;}' README.md >>"$outside/shop/Cargo.
 cp Cargo.lock "$outside/shop"
 
 echo "the first program"
+# shellcheck disable=SC2016 # These backticks are Markdown.
 sed -n '/^```rust$/,/^```$/{/^```$/q;/^```/!p;}' README.md >"$outside/shop/src/main.rs"
 (cd "$outside/shop" && cargo check --quiet)
 
