@@ -9,15 +9,15 @@ use std::{
 };
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use redis::{ConnectionAddr, ErrorKind, ProtocolVersion, RedisError};
+use redis::{Cmd, ConnectionAddr, ErrorKind, ProtocolVersion, RedisError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     address::Address,
-    capabilities::Capabilities,
+    capabilities::{Capabilities, PROBE_KEY},
     connection::Connection,
     credentials::{self, Credentials},
-    failure::{Failure, describe, is_denied},
+    failure::{Failure, describe, is_denied, refusal},
     greeting,
     handshake::{self, Dialect, HandshakeError, Names, lacks_resp3, with_tls_hint},
     settings::RedisSettings,
@@ -354,9 +354,22 @@ impl Server {
                     }
 
                     let probe = self.capabilities.probe_shard(&mut session.connection, self.name());
-                    if probe.await.map_err(|error| self.explain_closing(error, address))? {
-                        self.tokens.set_silent(SilenceReason::Publish, true);
-                        return Ok(session);
+                    match probe.await {
+                        Ok(true) => {
+                            self.tokens.set_silent(SilenceReason::Publish, true);
+                            return Ok(session);
+                        }
+                        // A proxy without scripts still passes `GET`, unlike a load balancer without a
+                        // server. That server may have just come up, so the script gets a second try.
+                        Err(_) if needs_policy => {
+                            self.capabilities.has_probed_shard.store(false, Relaxed);
+                            let mut session = self.log_in(address, Names::Send).await?;
+                            let reply = session.connection.request(&Cmd::get(PROBE_KEY)).await;
+                            refusal(reply)
+                                .map_err(|error| self.explain_closing(describe(error), address))?;
+                            needs_policy = false;
+                        }
+                        _ => {}
                     }
                 }
                 Err(_) if closed_at_probe.load(Relaxed) => {}

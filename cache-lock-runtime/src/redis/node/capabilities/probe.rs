@@ -11,7 +11,7 @@ use crate::{
         connection::Connection,
         failure::{self, describe, is_over},
     },
-    types::error::{BackendError, BackendErrorKind},
+    types::error::BackendErrorKind,
 };
 
 /// The key that the probe and a ping name if the server refuses scripts without keys. It is never
@@ -102,12 +102,12 @@ impl Capabilities {
     }
 
     /// Looks for eviction once behind a proxy that only passes commands with a key, as twemproxy
-    /// does. Returns false if the connection has become unusable, since the shard is silent.
+    /// does. Returns false if the shard is silent, and fails if the connection has ended.
     pub(in crate::redis::node) async fn probe_shard(
         &self,
         connection: &mut Connection,
         server: &str,
-    ) -> Result<bool, BackendError> {
+    ) -> RedisResult<bool> {
         if self.has_probed_shard.swap(true, Relaxed) {
             return Ok(true);
         }
@@ -117,16 +117,10 @@ impl Capabilities {
             return Ok(false);
         };
 
-        match reply {
-            Ok(Value::Array(values)) => self.note_eviction(values.last(), server),
-            // A load balancer without a server looks like such a proxy until here.
-            Err(error) if is_over(&error) => {
-                self.has_probed_shard.store(false, Relaxed);
-                return Err(describe(error));
-            }
-            _ => {}
+        if let Ok(Value::Array(values)) = &reply {
+            self.note_eviction(values.last(), server);
         }
-        Ok(true)
+        failure::refusal(reply).map(|_| true)
     }
 }
 
