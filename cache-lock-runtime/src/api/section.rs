@@ -79,7 +79,8 @@ impl Section {
         Self { manager, lock: Lock::Reentered(Box::new(reentry)) }
     }
 
-    /// Ends an open section in place of its holder, whom a shutdown has notified at `notified`.
+    /// Ends an open section in place of its holder, whom a shutdown has notified at `notified`. It ends
+    /// when it is dropped here.
     pub(crate) fn stop(manager: Arc<Core>, acquired: Acquired, id: SectionId, notified: Instant) {
         let prefix = manager.counts.prefix(&acquired.lease.key);
         let section = Self { manager, lock: Lock::Own(OwnLock { acquired, id, prefix }) };
@@ -89,9 +90,6 @@ impl Section {
         if progress.stage == Stage::Running {
             progress.stage = Stage::Cancelled(notified);
         }
-        drop(progress);
-
-        drop(section);
     }
 }
 

@@ -155,9 +155,8 @@ impl Flights {
             table.kept.remove(&expiry);
         }
 
-        // Dropping a value runs user code.
+        // The values are dropped after this, since that runs user code.
         drop(table);
-        drop(entries);
     }
 
     /// Passes on another process's announcement that a value is recorded.

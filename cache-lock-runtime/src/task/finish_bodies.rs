@@ -83,9 +83,8 @@ impl<F: Future + Send + 'static> Future for FinishBodies<F> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let mut future = self.future.take().expect("the future has already completed");
-        let entered = self.request.enter();
+        let _entered = self.request.enter();
         let polled = future.as_mut().poll(context);
-        drop(entered);
 
         if polled.is_pending() {
             self.future = Some(future);
@@ -147,7 +146,6 @@ fn spawn(
         // The bodies then know that their drop has been reported.
         let _entered = request.enter();
         drop(rest);
-        drop(enclosing);
     }));
 }
 

@@ -366,7 +366,7 @@ impl Server {
                             let mut session = self.log_in(address, Names::Send).await?;
                             let reply = session.connection.request(&Cmd::get(PROBE_KEY)).await;
                             refusal(reply)
-                                .map_err(|error| self.explain_closing(describe(error), address))?;
+                                .map_err(|error| self.explain(describe(error), address))?;
                             needs_policy = false;
                         }
                         _ => {}
@@ -379,7 +379,7 @@ impl Server {
     }
 
     /// A port that has replied before does not expect TLS.
-    fn explain_closing(&self, error: BackendError, address: &Address) -> BackendError {
+    fn explain(&self, error: BackendError, address: &Address) -> BackendError {
         if self.has_replied.load(Relaxed) { error } else { with_tls_hint(error, address) }
     }
 
@@ -421,7 +421,7 @@ impl Server {
                     }
 
                     if is_last {
-                        return Err(self.explain_closing(refusal.describe(address, login), address));
+                        return Err(self.explain(refusal.describe(address, login), address));
                     }
 
                     if has_reached_limit {
