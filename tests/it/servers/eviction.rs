@@ -126,7 +126,7 @@ async fn lazy_manager_is_refused_wherever_an_outage_ends() {
     let server = RedisServer::start();
     set_policy(&server, "volatile-lru");
 
-    for closed in 1..=12 {
+    for closed in 1..=24 {
         let requests = Arc::new(AtomicUsize::new(0));
         let proxy = Proxy::with_rule(server.port(), move |_, _| {
             if requests.fetch_add(1, SeqCst) < closed { Verdict::Close("") } else { Verdict::Pass }

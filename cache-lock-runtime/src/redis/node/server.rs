@@ -324,6 +324,7 @@ impl Server {
         let Capabilities { closed_at_probe, closes_at_hello, is_accepted, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
         let mut needs_policy = !is_accepted.load(Relaxed);
+        let mut has_server = false;
 
         loop {
             let skips_script = closed_at_probe.load(Relaxed);
@@ -361,13 +362,13 @@ impl Server {
                         }
                         // A proxy without scripts still passes `GET`, unlike a load balancer without a
                         // server. That server may have just come up, so the script gets a second try.
-                        Err(_) if needs_policy => {
+                        Err(_) if !has_server => {
                             self.capabilities.has_probed_shard.store(false, Relaxed);
                             let mut session = self.log_in(address, Names::Send).await?;
                             let reply = session.connection.request(&Cmd::get(PROBE_KEY)).await;
                             refusal(reply)
-                                .map_err(|error| self.explain(describe(error), address))?;
-                            needs_policy = false;
+                                .map_err(|error| self.explain_closing(describe(error), address))?;
+                            has_server = true;
                         }
                         _ => {}
                     }
@@ -379,7 +380,7 @@ impl Server {
     }
 
     /// A port that has replied before does not expect TLS.
-    fn explain(&self, error: BackendError, address: &Address) -> BackendError {
+    fn explain_closing(&self, error: BackendError, address: &Address) -> BackendError {
         if self.has_replied.load(Relaxed) { error } else { with_tls_hint(error, address) }
     }
 
@@ -421,7 +422,7 @@ impl Server {
                     }
 
                     if is_last {
-                        return Err(self.explain(refusal.describe(address, login), address));
+                        return Err(self.explain_closing(refusal.describe(address, login), address));
                     }
 
                     if has_reached_limit {
