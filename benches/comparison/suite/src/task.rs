@@ -66,7 +66,7 @@ pub(crate) struct Arrivals {
     pub(crate) mean_gap: Duration,
     pub(crate) section: Duration,
     /// A call is dropped at this age, whether it waits or runs.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     /// No call arrives after this time.
     pub(crate) duration: Duration,
 }
@@ -321,7 +321,7 @@ fn arrive(lock: &Implementation, run: u64, arrivals: Arrivals) -> Ready {
             tokio::time::sleep(time).await;
             let requested_at = clock::now();
             let body = Body { work: Work::Sleep(arrivals.section), notify: None };
-            let section = tokio::time::timeout(arrivals.patience, lock.section(run, 0, body)).await;
+            let section = tokio::time::timeout(arrivals.timeout, lock.section(run, 0, body)).await;
             let given_up = |_| Err(Refused { at: clock::now() }.into());
             vec![(0, requested_at, section.unwrap_or_else(given_up))]
         });

@@ -11,7 +11,7 @@ use crate::{
 };
 
 const SECTION: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 const LOAD: u32 = 2;
 
 const KINDS: [Kind; 3] = [
@@ -24,7 +24,7 @@ pub(super) fn overload(options: &Options) -> Plan {
     let duration = Duration::from_secs(if options.quick { 2 } else { 30 });
     let cases = [("1 process", 1), ("4 processes", 4)].into_iter().flat_map(|(variant, count)| {
         let mean_gap = SECTION * count / LOAD;
-        let arrivals = Arrivals { mean_gap, section: SECTION, patience: PATIENCE, duration };
+        let arrivals = Arrivals { mean_gap, section: SECTION, timeout: CLIENT_TIMEOUT, duration };
         KINDS.map(|kind| Case {
             kind,
             variant: variant.to_owned(),
