@@ -55,11 +55,12 @@ async fn vote_and_fence_are_written_to_a_majority() -> Outcome {
 
     let guard = locks.acquire("room:1", &PATIENT).await?;
 
+    // The request to the third server may still be in flight.
     let has_records = |server: &&RedisServer| {
         let vote = server.cli(&["GET", "room:1"]);
         let fence = server.cli(&["GET", "room:{room:1}:fence"]).parse::<i64>();
         let is_raised = fence.is_ok_and(|fence| fence >= guard.token().as_i64());
-        is_raised && !vote.is_empty() && masked(&vote) == "cl0:MANAGER:IDq"
+        is_raised && vote != "(nil)" && masked(&vote) == "cl0:MANAGER:IDq"
     };
     assert!(servers.iter().filter(has_records).count() >= 2);
     Ok(())
