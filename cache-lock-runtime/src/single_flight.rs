@@ -16,7 +16,7 @@ use std::{any::TypeId, marker::PhantomData, pin::pin, sync::Arc, time::Duration}
 
 use self::lead::FlightCall;
 use crate::{
-    api::{acquire, manager::LockManager},
+    api::manager::LockManager,
     engine::{
         flights::{FlightId, Position},
         manager_core::Core,
@@ -183,14 +183,13 @@ where
     protection::stop_if_dropped().await;
 
     let started = Instant::now();
-    acquire::check_size(&key)?;
+    LockError::check_key(&key)?;
 
     let plan = options.kind.plan()?;
     let settings = manager
         .prefixes
         .refined(&key, &options.lock_options())
         .resolve(&manager.defaults, fenced)?;
-    LockError::check_key(&key)?;
 
     let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
     let is_locked_by_caller = !plan.local && scope::enclosing_on(manager.id, &id.key).is_some();
