@@ -16,6 +16,7 @@ mod interop;
 mod memory_store;
 #[cfg(target_os = "linux")]
 mod network;
+mod probe;
 mod quorum;
 mod secrets;
 mod sentinel;

@@ -323,7 +323,7 @@ impl Server {
     async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
         let Capabilities { closed_at_probe, closes_at_hello, is_accepted, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
-        let mut needs_policy = !is_accepted.load(Relaxed);
+        let mut needs_policy = !self.settings.allows_eviction && !is_accepted.load(Relaxed);
         let mut has_server = false;
 
         loop {
@@ -366,8 +366,10 @@ impl Server {
                             self.capabilities.has_probed_shard.store(false, Relaxed);
                             let mut session = self.log_in(address, Names::Send).await?;
                             let reply = session.connection.request(&Cmd::get(PROBE_KEY)).await;
-                            refusal(reply)
-                                .map_err(|error| self.explain_closing(describe(error), address))?;
+                            let down =
+                                "the connection was closed; the server behind it may be down";
+                            let down = BackendError::new(BackendErrorKind::Unavailable, down);
+                            refusal(reply).map_err(|_| self.explain_closing(down, address))?;
                             has_server = true;
                         }
                         _ => {}

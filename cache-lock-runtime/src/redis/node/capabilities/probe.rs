@@ -78,7 +78,8 @@ impl Capabilities {
             Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
             // Such a server runs no script, but replies to `INFO`.
             Err(error) if error.code() == Some("LOADING") => {
-                let info = connection.request(cmd("INFO").arg("memory")).await;
+                connection.send(cmd("INFO").arg("memory"));
+                let info = self.probe_reply(connection).await?;
                 self.note_eviction(info.as_ref().ok(), server);
             }
             // Another error, such as BUSY, says nothing about rights.
