@@ -139,7 +139,8 @@ async fn lazy_manager_is_refused_wherever_an_outage_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn policy_of_a_server_that_is_loading_is_checked() {
-    let limited = RedisServer::builder().config("maxmemory", "100mb");
+    // Redis 6.2 needs 210 MB of data to load slowly.
+    let limited = RedisServer::builder().config("maxmemory", "1gb");
     let server = limited.config("maxmemory-policy", "volatile-lru").start();
     server.cli(&["SET", "data", "1"]);
     server.restart_loading();
