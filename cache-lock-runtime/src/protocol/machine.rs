@@ -105,9 +105,8 @@ impl Machine<'_> {
                     self.request_first(token);
                 }
             }
-            Phase::Yielded(until) if now < *until && *until < waiter.wait_deadline => {
-                let due = *until;
-                self.wait_out_yield(waiter, due);
+            &mut Phase::Yielded(until) if now < until && until < waiter.wait_deadline => {
+                self.wait_out_yield(waiter, until);
             }
             Phase::Yielded(_) => self.request_first(None),
             Phase::Holding(_) if self.env.lane == Lane::Read => self.join_readers(is_first),
@@ -156,7 +155,12 @@ impl Machine<'_> {
     /// Delays the request of a caller that arrives during a yield. Otherwise a caller in a loop
     /// would take the lock back before other clients could find it free.
     fn wait_out_yield(&mut self, waiter: &Waiter, due: Instant) {
-        self.queue.reason.note_yield();
+        // A lock delay outlasts short timeouts, and those callers must not blame the server.
+        if self.env.now < self.queue.delay_yield {
+            self.queue.reason.note_own_holder();
+        } else {
+            self.queue.reason.note_yield();
+        }
 
         let token = self.new_token();
         let expire = waiter.settings.expire;
@@ -279,7 +283,7 @@ impl Machine<'_> {
         self.refuse_all(&Refusal::ShutDown);
 
         match &mut self.queue.phase {
-            Phase::Registered(_) => self.stop_waiting(),
+            Phase::Registered(_) => self.drop_request(),
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
             Phase::Retaining(_) => self.stop_retaining(),
             _ => {}
@@ -326,8 +330,6 @@ impl Machine<'_> {
             self.effects.wake.extend(timed_out.resolve(Err(refusal.clone())));
         }
 
-        if self.queue.waiters.is_empty() && matches!(self.queue.phase, Phase::Registered(_)) {
-            self.stop_waiting();
-        }
+        self.stop_if_no_one_waits();
     }
 }

@@ -23,6 +23,7 @@ simulated! {
         dropped_body_keeps_its_lock_for_a_second,
         cancel_releases_at_once,
         local_waiter_gets_the_lock_after_the_delay,
+        short_waits_behind_a_local_waiter_are_contended,
         delay_outlasts_a_short_lease,
         dropped_term_keeps_its_lock_for_a_second,
         delay_ends_before_a_lease_that_cannot_be_renewed,
@@ -143,6 +144,24 @@ async fn local_waiter_gets_the_lock_after_the_delay(store: TestStore) {
     let dropped = cut_off(locks.run("job", &PATIENT, hang));
     let ((), waited) = tokio::join!(biased; dropped, wait_for(&locks, "job"));
     assert_delayed(waited - ms(50));
+}
+
+async fn short_waits_behind_a_local_waiter_are_contended(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    for limit in [Duration::ZERO, ms(50), ms(500)] {
+        cut_off(locks.run("job", &PATIENT, hang)).await;
+        sleep(ms(50)).await;
+
+        let short_wait = async {
+            let start = Instant::now();
+            let refused = locks.acquire("job", &PATIENT.timeout(limit)).await;
+            assert!(matches!(refused, Err(LockError::Contended { .. })), "{refused:?}");
+            assert_within(start.elapsed(), limit..=limit + ms(30));
+        };
+        let (waited, ()) = tokio::join!(biased; wait_for(&locks, "job"), short_wait);
+        assert_delayed(waited + ms(50));
+    }
 }
 
 async fn delay_outlasts_a_short_lease(store: TestStore) {

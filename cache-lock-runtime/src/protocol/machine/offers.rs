@@ -160,9 +160,7 @@ impl Machine<'_> {
             self.queue.reason.note_contention(self.env.now);
         }
 
-        if self.queue.waiters.is_empty() {
-            self.stop_waiting();
-        }
+        self.stop_if_no_one_waits();
     }
 }
 

@@ -15,6 +15,8 @@ pub(super) const BAR: Millis = 1400;
 pub(super) const HEAD_START: Millis = 100;
 /// How long a lock stays held after its body was cut off.
 pub(super) const LOCK_DELAY: Millis = 1000;
+/// How much longer the callers of that body's process wait, so that another process has its turn.
+pub(super) const YIELD_AFTER_DELAY: Millis = 100;
 /// How long a dropped call affects the order of the waiters.
 pub(super) const DEPARTURE_MEMORY: Millis = 10_000;
 /// The longest pause between two polls.
