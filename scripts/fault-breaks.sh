@@ -54,12 +54,18 @@ run() { # BREAK
     fi
 
     # A patch may begin with the options that suit it.
-    local options
-    read -ra options < <(sed -n 's/^Options: //p' "tests/fault-lab/breaks/$1.patch") || true
+    local options=()
+    [ "$1" = none ] || read -ra options < <(sed -n 's/^Options: //p' "tests/fault-lab/breaks/$1.patch") || true
     # A second `--stores` would add to the first one.
     [[ " ${options[*]}" == *" --stores"* ]] || options+=(--stores redis)
     "$work/fault-lab" --minutes 1 --seed 1 --output "$work/$1" "${options[@]}"
 }
+
+# Any violation counts as a find below, so there must be none without a bug.
+if ! { build && run none; } >"$work/none.txt" 2>&1; then
+    echo "The run without a bug has failed: see $work/none.txt" >&2
+    exit 1
+fi
 
 missed=()
 for break in "${breaks[@]}"; do

@@ -54,7 +54,8 @@ pub(super) fn delayed_until(history: &History, section: &Section) -> Option<u64>
 
     // The delay begins before the body's drop reports the end, and the process may be stopped
     // between the two. So only the beginning is a safe bound. Most bodies are dropped within 20 ms.
-    let end = section.begin + LOCK_DELAY;
+    // The server holds the delay, and its clock may run up to 1% fast.
+    let end = section.begin + LOCK_DELAY - LOCK_DELAY / 100;
     if must_be_renewed(history, section, section.begin, end) {
         return Some(end);
     }

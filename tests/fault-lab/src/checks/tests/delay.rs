@@ -15,9 +15,9 @@ fn after_drop(next_begins: u64) -> History {
 
 #[test]
 fn section_during_a_lock_delay_is_found() {
-    assert_eq!(rules(&after_drop(1_099)), [Rule::DelayedLockTaken]);
-    assert_eq!(rules(&after_drop(1_100)), []);
-    assert_eq!(status(&after_drop(1_100), Rule::DelayedLockTaken), Status::Checked);
+    assert_eq!(rules(&after_drop(1_089)), [Rule::DelayedLockTaken]);
+    assert_eq!(rules(&after_drop(1_090)), []);
+    assert_eq!(status(&after_drop(1_090), Rule::DelayedLockTaken), Status::Checked);
 
     let mut without_delay = after_drop(111);
     without_delay.sections[0].is_delayed = false;
@@ -46,7 +46,7 @@ fn lock_that_stays_taken_after_its_delay_is_found() {
 
 #[test]
 fn wrapped_body_that_is_cut_off_is_found() {
-    let mut history = after_drop(1_100);
+    let mut history = after_drop(1_090);
     assert_eq!(status(&history, Rule::WrappedBodyCutOff), Status::NotChecked);
 
     history.sections[0].has_finished = Some(true);
