@@ -38,7 +38,9 @@ cargo add --quiet anyhow axum mongodb rustls thiserror tracing-subscriber
 cargo add --quiet tokio --features macros,net,rt-multi-thread,signal
 cargo add --quiet redis --features tokio-rustls-comp
 cargo add --quiet serde --features derive
-cargo add --quiet --dev fastrand serde_json tracing
+cargo add --quiet --dev fastrand futures-util serde_json tracing
+cargo add --quiet --dev tokio --features test-util
+cargo add --quiet --dev --path "$root" --features test-util
 cargo add --quiet --dev --path "$root/tests/support"
 cargo tree --quiet --depth 1 --edges normal
 
