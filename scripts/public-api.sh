@@ -7,7 +7,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # The format of rustdoc's JSON changes with the toolchain, and the crate public-api reads only one
 # version of it. So update both together.
-toolchain='rustc 1.95.'
+toolchain='rustc 1.100.'
 if [[ $(rustc --version) != "$toolchain"* ]]; then
     echo "the listing of the public API needs ${toolchain%.}" >&2
     exit 1

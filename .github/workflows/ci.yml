@@ -21,7 +21,7 @@ env:
   CARGO_PROFILE_DEV_DEBUG: "0"
   CARGO_TERM_COLOR: always
   # The expected compile errors and the listing of the public API depend on this toolchain.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
 
 jobs:
   checks:
@@ -105,17 +105,15 @@ jobs:
           PROGRAM: ${{ matrix.program }}
         run: SERVERS=given ./scripts/test-servers.sh "$PWD/target/server/$PROGRAM"
 
-  minimum-rust:
-    name: The oldest Rust, macOS and Windows
+  platforms:
+    name: macOS and Windows
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: ./scripts/check-platforms.sh
 
   minimal-versions:

@@ -26,7 +26,7 @@ impl TypedValueParser for WithoutLogin {
             return Ok(text);
         }
 
-        let name = argument.map(Arg::to_string).unwrap_or_default();
+        let name = argument.map_or_default(Arg::to_string);
         let message = format!(
             "`{name}` contains a URL with a login, which would be printed or stored; pass the \
              server's URL in --redis or REDIS_URL, and remove the user and password from any other URL"

@@ -30,7 +30,7 @@ impl Output {
         let exit_code = finish(written, self.exit_code, json);
 
         for gap in self.gaps {
-            gap.end(json);
+            let _ = gap.end(json);
         }
         exit_code
     }

@@ -54,9 +54,9 @@ impl LockManager {
     /// ```
     /// # #[cfg(feature = "serde")]
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-    /// # use std::{convert::Infallible, time::Duration};
+    /// # use std::time::Duration;
     /// # use cache_lock::{LockKey, LockManager, SingleFlight};
-    /// # async fn ask_the_bank(currency: &str) -> Result<f64, Infallible> { Ok(1.08) }
+    /// # async fn ask_the_bank(currency: &str) -> Result<f64, !> { Ok(1.08) }
     /// # let locks = LockManager::in_memory();
     /// let minute = Duration::from_secs(60);
     /// let rates = SingleFlight::new().record(minute).stale(minute).repeatable();
@@ -64,7 +64,7 @@ impl LockManager {
     /// let key = LockKey::new("rate").part("USD");
     /// let rate = locks.single_flight(key, &rates, || async { ask_the_bank("USD").await }).await?;
     /// # assert_eq!(rate, 1.08);
-    /// # Ok::<(), cache_lock::SingleFlightError<Infallible>>(()) }).unwrap();
+    /// # Ok::<(), cache_lock::SingleFlightError<!>>(()) }).unwrap();
     /// ```
     ///
     /// The computation runs in the caller's future, and no task is spawned. If that future is not
@@ -132,16 +132,16 @@ impl LockManager {
     /// ```
     /// # #[cfg(feature = "serde")]
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-    /// # use std::{convert::Infallible, time::Duration};
+    /// # use std::time::Duration;
     /// # use cache_lock::{FencingToken, LockManager, SingleFlight};
-    /// # async fn migrate(token: FencingToken) -> Result<u32, Infallible> { Ok(7) }
+    /// # async fn migrate(token: FencingToken) -> Result<u32, !> { Ok(7) }
     /// # let locks = LockManager::in_memory();
     /// // Raise the version with each schema, or a release may find the old record and not migrate.
     /// let once = SingleFlight::new().record(Duration::from_secs(600)).version(7);
     /// let version =
     ///     locks.single_flight_fenced("schema", &once, |token| async move { migrate(token).await });
     /// assert_eq!(version.await?, 7);
-    /// # Ok::<(), cache_lock::SingleFlightError<Infallible>>(()) }).unwrap();
+    /// # Ok::<(), cache_lock::SingleFlightError<!>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors

@@ -15,6 +15,12 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    # The runner's own C compiler and Python are too old.
+    - run: |
+        micromamba create --yes --prefix "$RUNNER_TEMP/tools" --override-channels --channel conda-forge \
+          gcc=16 "python=$(cat .python-version)"
+        echo "$RUNNER_TEMP/tools/bin" >>"$GITHUB_PATH"
+      shell: bash
     - run: |
         sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" RUSTUP_TOOLCHAIN="$RUSTUP_TOOLCHAIN" \
           ./scripts/set-up.sh "$MODE"

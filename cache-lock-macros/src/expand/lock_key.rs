@@ -44,7 +44,7 @@ impl Expansion<'_> {
         let private = self.crate_path.private(span);
         let keys = self.expression(keys);
         let check = (!self.args.allows(Guess::MapEntries))
-            .then(|| quote_spanned!(span=> #private::elements_of(&__values).cache_lock_check();));
+            .then(|| quote_spanned!(span=> #private::elements_of(&__values).cache_lock_no_map(&__values);));
 
         let collected = match self.args.prefix {
             Some(_) => {

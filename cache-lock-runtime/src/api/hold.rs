@@ -128,7 +128,7 @@ struct Started<'a, G: Guards> {
 enum Mode<'a> {
     /// The loss of any lease cancels the body.
     Cancellable {
-        changes: SmallVec<[Option<Notification<'a>>; 1]>,
+        changes: SmallVec<Option<Notification<'a>>, 1>,
     },
     /// The same for a body that runs under the lease of an enclosing one.
     Reentrant {
@@ -137,7 +137,7 @@ enum Mode<'a> {
     },
     ReentrantToEnd(&'a Reentry),
     ToEnd {
-        _busy: SmallVec<[Busy<'a>; 1]>,
+        _busy: SmallVec<Busy<'a>, 1>,
     },
 }
 

@@ -69,7 +69,7 @@ pub(crate) struct Flights {
 /// The flights that a new caller can join.
 #[derive(Default)]
 struct Table {
-    by_key: HashMap<LockKey, SmallVec<[Entry; 1]>>,
+    by_key: HashMap<LockKey, SmallVec<Entry, 1>>,
     /// The flights whose values are kept, ordered by expiry. Expired ones are removed whenever a
     /// caller joins any flight.
     kept: BTreeMap<Expiry, Arc<Flight>>,
@@ -141,7 +141,7 @@ impl Flights {
     /// would add a computation.
     pub(crate) fn invalidate(&self, key: &LockKey) {
         let mut table = self.table.lock();
-        let (entries, waiting): (SmallVec<[Entry; 1]>, SmallVec<_>) = table
+        let (entries, waiting): (SmallVec<Entry, 1>, SmallVec<_, 1>) = table
             .by_key
             .remove(key)
             .into_iter()

@@ -40,13 +40,19 @@ impl<M: Entries, P> Entries for Filter<M, P> {}
 )]
 pub trait NoMap {}
 
+// Without the argument, rustc would suggest calling the method of `Accepted`.
 impl<C: Entries> Elements<C> {
     /// Causes the error.
-    pub fn cache_lock_check(&self)
+    pub fn cache_lock_no_map(&self, _keys: &C)
     where
         C: NoMap,
     {
     }
+}
+
+impl Accepted {
+    /// Does nothing.
+    pub fn cache_lock_no_map<C>(&self, _keys: &C) {}
 }
 
 impl<C> Deref for Elements<C> {

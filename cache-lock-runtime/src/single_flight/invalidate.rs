@@ -29,7 +29,7 @@ impl LockManager {
     /// ```
     /// # #[cfg(feature = "serde")]
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-    /// # use std::{convert::Infallible, time::Duration};
+    /// # use std::time::Duration;
     /// # use cache_lock::{LockManager, SingleFlight};
     /// # let locks = LockManager::in_memory();
     /// let cache = SingleFlight::new().record(Duration::from_secs(60)).repeatable();
@@ -38,7 +38,7 @@ impl LockManager {
     /// assert_eq!(price(100).await?, 100);
     /// locks.invalidate("price:7", &cache).await?;
     /// assert_eq!(price(120).await?, 120);
-    /// # Ok::<(), cache_lock::SingleFlightError<Infallible>>(()) }).unwrap();
+    /// # Ok::<(), cache_lock::SingleFlightError<!>>(()) }).unwrap();
     /// ```
     ///
     /// For a recorded value, it sends one request, which deletes the record of that

@@ -21,7 +21,7 @@ __attribute__((constructor)) static void open_offsets(void) {
     real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
     const char *path = getenv("JUMPING_CLOCK");
     int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    void *map = mmap(NULL, 6 * sizeof *offsets, PROT_READ, MAP_SHARED, file, 0);
+    void *map = mmap(nullptr, 6 * sizeof *offsets, PROT_READ, MAP_SHARED, file, 0);
     if (map != MAP_FAILED) offsets = map;
     if (file >= 0) close(file);
 }
@@ -54,8 +54,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return failed;
 }
 
-int gettimeofday(struct timeval *time, void *zone) {
-    (void)zone;
+int gettimeofday(struct timeval *time, void *) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     time->tv_sec = now.tv_sec;

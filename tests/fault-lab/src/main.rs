@@ -23,7 +23,7 @@ mod worker;
 use std::{error::Error, fs, path::Path, process::ExitCode};
 
 use clap::Parser;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 use crate::{
     cli::{Options, Role, SEEDS},

@@ -5,7 +5,7 @@ mod topology;
 use std::ops::Range;
 
 use clap::ValueEnum;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 

@@ -414,7 +414,7 @@ async fn closed_connections_do_not_downgrade_a_server() {
         let front = Proxy::with_rule(server.port(), move |command, _| {
             let is_down = |left: usize| left.checked_sub(1);
             match command.first().is_some_and(|name| name == "HELLO")
-                && left.fetch_update(SeqCst, SeqCst, is_down).is_ok()
+                && left.try_update(SeqCst, SeqCst, is_down).is_ok()
             {
                 true => test_support::Verdict::Close(""),
                 false => test_support::Verdict::Pass,

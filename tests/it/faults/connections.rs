@@ -120,7 +120,7 @@ async fn restart_without_data_leaves_two_holders_for_one_trip() {
             None if is_shut.load(Ordering::SeqCst) => Verdict::Close(""),
             Some("EVAL" | "EVALSHA") if parts[2] != "0" => {
                 let left = |left: usize| left.checked_sub(1);
-                match allowed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left) {
+                match allowed.try_update(Ordering::SeqCst, Ordering::SeqCst, left) {
                     Ok(_) => Verdict::Pass,
                     Err(_) => Verdict::Refuse("BUSY Redis is busy running a script."),
                 }

@@ -1,6 +1,6 @@
 //! Callers that are polled later than one attempt after each wake-up.
 
-use std::{convert::Infallible, pin::pin, time::Duration};
+use std::{pin::pin, time::Duration};
 
 use cache_lock::{BackendErrorKind, LockError, LockOptions, SingleFlight};
 use futures_util::future::join_all;
@@ -61,8 +61,7 @@ async fn late_callers_under_join_all_succeed(store: TestStore) {
 async fn parked_leader_gives_up_its_flight(store: TestStore) {
     let locks = store.manager().await;
     let options = SingleFlight::new().lock(PATIENT);
-    let call =
-        |value| locks.single_flight("room", &options, async move || Ok::<u32, Infallible>(value));
+    let call = |value| locks.single_flight("room", &options, async move || Ok::<u32, !>(value));
 
     let holder = locks.acquire("room", &PATIENT).await.expect("free");
     let mut parked = pin!(call(1));
@@ -92,7 +91,7 @@ async fn second_leader_gets_value_without_lock(store: TestStore) {
     let call = || {
         locks.single_flight("room", &options, async || {
             sleep(ms(500)).await;
-            Ok::<_, Infallible>(Instant::now())
+            Ok::<_, !>(Instant::now())
         })
     };
 

@@ -11,7 +11,7 @@ fn manager(name: &str) -> LockManager {
 
 /// The namespace of the manager that the attribute would use.
 fn current() -> String {
-    LockManager::current().map(|locks| locks.namespace().prefix().to_owned()).unwrap_or_default()
+    LockManager::current().map_or_default(|locks| locks.namespace().prefix().to_owned())
 }
 
 #[cache_lock(prefix = "job", on_drop = "finish")]

@@ -1,6 +1,6 @@
 //! Which calls `max_waiters` counts and refuses.
 
-use std::{convert::Infallible, fmt::Debug, ops::ControlFlow, time::Duration};
+use std::{fmt::Debug, ops::ControlFlow, time::Duration};
 
 use cache_lock::{Contention, LockError, LockManager, LockOptions, SingleFlight, cache_lock};
 use futures_util::future::join_all;
@@ -149,7 +149,7 @@ async fn inherited_limit_does_not_refuse_the_exempt_calls(store: TestStore) {
             _ = locks.scope(job(ONE)) => "a job with options",
             _ = locks.scope(job(PATIENT)) => "a job",
             _ = locks.acquire_read("room", &PATIENT) => "a reader",
-            _ = locks.single_flight("room", &flight, async || Ok::<_, Infallible>(1)) => "a flight",
+            _ = locks.single_flight("room", &flight, async || Ok::<_, !>(1)) => "a flight",
             _ = locks.lead("room", &ONE, async |_| ControlFlow::Break(())) => "a candidate",
         }
     };

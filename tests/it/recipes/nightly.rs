@@ -5,7 +5,6 @@
 mod recipe;
 
 use std::{
-    convert::Infallible,
     future::pending,
     sync::atomic::{AtomicU64, Ordering::SeqCst},
 };
@@ -31,7 +30,7 @@ async fn fleet(server: &RedisServer) -> [LockManager; 2] {
 }
 
 /// Counts the run, and returns the number of runs so far as the row count.
-async fn import(runs: &AtomicU64) -> Result<u64, Infallible> {
+async fn import(runs: &AtomicU64) -> Result<u64, !> {
     Ok(runs.fetch_add(1, SeqCst) + 1)
 }
 
@@ -69,7 +68,7 @@ async fn run_that_a_deploy_interrupts_is_repeated() {
     let (started, has_started) = oneshot::channel();
     let endless = once(&old, "2026-12-01", async |_| {
         started.send(()).expect("the test waits");
-        pending::<Result<u64, Infallible>>().await
+        pending::<Result<u64, !>>().await
     });
     let deploy = async {
         has_started.await.expect("the job starts");

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    convert::Infallible,
     fmt::Debug,
     sync::atomic::{AtomicUsize, Ordering},
 };
@@ -166,7 +165,7 @@ async fn log_does_not_quote_value_that_json_loses() {
     for secret in [Secret(0), Secret(1)] {
         let log = Log::record();
         let locks = TestStore::memory().manager().await;
-        let compute = async || Ok::<_, Infallible>(secret);
+        let compute = async || Ok::<_, !>(secret);
         locks.single_flight("secret", &RECORDED, compute).await.expect("no error");
 
         let warnings = log.matching(|record| record.field("key") == "secret");

@@ -1,7 +1,6 @@
 //! The computing caller fails, panics, is cancelled or finishes too late.
 
 use std::{
-    convert::Infallible,
     future::poll_fn,
     sync::{
         Arc,
@@ -135,7 +134,7 @@ async fn error_of_another_type_is_not_taken(store: TestStore) {
     let options = LOCKED.share_errors();
     let work = Work::that_waits().failing(1);
     let first = calling(&locks, options, &work);
-    let compute = || async { Ok::<usize, Infallible>(7) };
+    let compute = || async { Ok::<usize, !>(7) };
     let other = tokio::spawn({
         let locks = locks.clone();
         async move { locks.single_flight("room", &options, compute).await }
@@ -257,7 +256,7 @@ async fn lost_lock_is_its_callers_alone(store: TestStore) {
     let finishes = SingleFlight::new().lock(SHORT_LEASE.on_lost(OnLost::Finish));
     let late = locks.single_flight("late", &finishes, || async {
         sleep(2 * SHORT).await;
-        Ok::<_, Infallible>(1)
+        Ok::<_, !>(1)
     });
     assert_eq!(late.await.ok(), Some(1));
 }

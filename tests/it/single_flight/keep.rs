@@ -1,6 +1,6 @@
 //! Values that a process keeps.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockKey, LockManager};
 use tokio::time::sleep;
@@ -62,7 +62,7 @@ async fn expired_value_is_dropped() {
 
     for number in 0..10_000_u32 {
         let key = LockKey::new("room").part(number);
-        let kept = locks.single_flight(key, &brief, async || Ok::<_, Infallible>(value.clone()));
+        let kept = locks.single_flight(key, &brief, async || Ok::<_, !>(value.clone()));
         kept.await.expect("no error");
     }
 

@@ -1,6 +1,6 @@
 //! Values that are recorded for all processes.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, OnLost, SingleFlight, SingleFlightError};
 use test_support::{RedisServer, simulation::ROUND_TRIP};
@@ -65,7 +65,7 @@ async fn value_that_is_too_large_is_not_recorded(store: TestStore) {
         for number in computed {
             let compute = async || {
                 let _ = work.compute().await;
-                Ok::<_, Infallible>("12345678".to_owned())
+                Ok::<_, !>("12345678".to_owned())
             };
             let value = locks.single_flight("room", &options, compute).await;
             assert_eq!(value.ok().as_deref(), Some("12345678"));
@@ -88,7 +88,7 @@ async fn late_holder_records_nothing(store: TestStore) {
     let late = here.single_flight("room", &options, async || {
         // This call waits until the lease expires.
         assert_eq!(call(there.clone(), RECORDED, work.clone()).await.ok(), Some(1));
-        Ok::<_, Infallible>(1000)
+        Ok::<_, !>(1000)
     });
     assert_eq!(late.await.ok(), Some(1000));
     assert_eq!(call(here.clone(), RECORDED, work.clone()).await.ok(), Some(1));
@@ -122,7 +122,7 @@ async fn record_is_json_with_expiry_of_its_ttl() {
     let store = TestStore::redis();
     let server = store.server().expect("it is on Redis");
     let locks = store.manager().await;
-    let values = async || Ok::<_, Infallible>(vec![1, 2]);
+    let values = async || Ok::<_, !>(vec![1, 2]);
     let options = RECORDED.stale(HOUR);
     locks.single_flight("house:room", &options, values).await.expect("no error");
 
@@ -186,7 +186,7 @@ async fn value_is_returned_if_redis_is_full() {
     let locks = store.manager().await;
     let compute = async || {
         server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-        Ok::<_, Infallible>(7)
+        Ok::<_, !>(7)
     };
     let value = locks.single_flight("room", &RECORDED, compute).await;
     assert_eq!(value.ok(), Some(7));

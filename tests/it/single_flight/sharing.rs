@@ -1,7 +1,5 @@
 //! Which callers share a computation, and which do not.
 
-use std::convert::Infallible;
-
 use cache_lock::{LockKey, SingleFlight, single_flight::Kind};
 use test_support::wait_until;
 
@@ -92,7 +90,7 @@ async fn other_keys_are_computed_apart(store: TestStore) {
     let locks = store.manager().await;
     for number in 0..3_u32 {
         let key = LockKey::new("room").part(number);
-        let value = locks.single_flight(key, &RECORDED, || async { Ok::<_, Infallible>(number) });
+        let value = locks.single_flight(key, &RECORDED, || async { Ok::<_, !>(number) });
         assert_eq!(value.await.ok(), Some(number));
     }
 }
@@ -102,9 +100,9 @@ async fn other_types_are_computed_apart(store: TestStore) {
     for keep in [LOCAL, LOCAL.keep(super::HOUR)] {
         let number = locks.single_flight("room", &keep, || async {
             // This flight runs while one of another type is in progress.
-            let text = async || Ok::<_, Infallible>("text".to_owned());
+            let text = async || Ok::<_, !>("text".to_owned());
             let text = locks.single_flight("room", &keep, text).await.expect("no error");
-            Ok::<_, Infallible>(text.len())
+            Ok::<_, !>(text.len())
         });
         assert_eq!(number.await.ok(), Some(4));
     }
@@ -113,7 +111,7 @@ async fn other_types_are_computed_apart(store: TestStore) {
 async fn token_is_that_of_lock(store: TestStore) {
     let locks = store.manager().await;
     let before = locks.acquire("room", &super::PATIENT).await.expect("it is free").token();
-    let compute = |token| async move { Ok::<_, Infallible>(token) };
+    let compute = |token| async move { Ok::<_, !>(token) };
     let token = locks.single_flight_fenced("room", &RECORDED, compute).await.expect("no error");
     assert!(token > before);
     let after = locks.acquire("room", &super::PATIENT).await.expect("it is free").token();

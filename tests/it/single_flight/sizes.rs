@@ -1,6 +1,6 @@
 //! Values of any size are read in few round trips, and delay no renewal.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use cache_lock::{LockGuard, LockManager, SingleFlight, single_flight::Recorded};
 use test_support::{Proxy, RedisServer, Verdict};
@@ -34,7 +34,7 @@ const RECORDED: SingleFlight<Recorded> =
     SingleFlight::new().record(Duration::from_secs(600)).lock(PATIENT);
 
 async fn write(locks: LockManager, page: usize, size: usize) {
-    let compute = async move || Ok::<_, Infallible>("x".repeat(size));
+    let compute = async move || Ok::<_, !>("x".repeat(size));
     let value = locks.single_flight(format!("page:{page}"), &RECORDED, compute).await;
     assert_eq!(value.expect("the server runs").len(), size);
 }

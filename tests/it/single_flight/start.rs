@@ -1,7 +1,6 @@
 //! The start of a fleet, as described in docs/single-flight.md.
 
 use std::{
-    convert::Infallible,
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
@@ -17,7 +16,7 @@ on_each_store_but_quorum!(each_process_connects_once_and_one_migrates);
 
 type Pool = usize;
 type Schema = i64;
-type Failed = SingleFlightError<Infallible>;
+type Failed = SingleFlightError<!>;
 
 #[derive(Default)]
 struct Database {
@@ -26,11 +25,11 @@ struct Database {
 }
 
 impl Database {
-    async fn connect(&self) -> Result<Pool, Infallible> {
+    async fn connect(&self) -> Result<Pool, !> {
         Ok(self.pools.fetch_add(1, Ordering::SeqCst))
     }
 
-    async fn migrate(&self, _: Pool, token: FencingToken) -> Result<Schema, Infallible> {
+    async fn migrate(&self, _: Pool, token: FencingToken) -> Result<Schema, !> {
         self.migrations.fetch_add(1, Ordering::SeqCst);
         Ok(token.as_i64())
     }

@@ -1,6 +1,6 @@
 //! Records in the memory store.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, MemoryStore, SingleFlight};
 use tokio::time::sleep;
@@ -17,7 +17,7 @@ async fn expired_records_are_removed() {
     let record = async |number: u32, ttl| {
         let options = SingleFlight::new().record(ttl);
         let key = LockKey::new("room").part(number);
-        let value = locks.single_flight(key, &options, async || Ok::<_, Infallible>(number));
+        let value = locks.single_flight(key, &options, async || Ok::<_, !>(number));
         assert_eq!(value.await.ok(), Some(number));
     };
 

@@ -1,9 +1,6 @@
 //! Programs of different types or versions that share a key, as in a rolling deploy.
 
-use std::{
-    convert::Infallible,
-    sync::atomic::{AtomicUsize, Ordering},
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cache_lock::{LockManager, SingleFlight, SingleFlightError, single_flight::Recorded};
 use tokio::time::sleep;
@@ -42,7 +39,7 @@ async fn text(
 ) -> String {
     let compute = async || {
         let number = computed.fetch_add(1, Ordering::SeqCst) + 1;
-        Ok::<_, Infallible>(format!("text {number}"))
+        Ok::<_, !>(format!("text {number}"))
     };
     locks.single_flight("room", &options, compute).await.expect("no error")
 }
@@ -107,7 +104,7 @@ async fn record_of_another_type_that_appears_during_the_wait_is_an_error(store: 
 
     let slow = async || {
         sleep(ms(500)).await;
-        Ok::<_, Infallible>("text 1".to_owned())
+        Ok::<_, !>("text 1".to_owned())
     };
     let waiting = async {
         sleep(ms(100)).await;
@@ -123,10 +120,10 @@ async fn record_of_another_type_that_appears_during_the_wait_is_an_error(store: 
 async fn log_does_not_quote_record_of_another_type(store: TestStore) {
     let log = Log::record();
     let locks = store.manager().await;
-    let secret = async || Ok::<_, Infallible>("sk_live_1".to_owned());
+    let secret = async || Ok::<_, !>("sk_live_1".to_owned());
     locks.single_flight("token", &CACHE, secret).await.expect("no error");
 
-    let number = async || Ok::<_, Infallible>(7);
+    let number = async || Ok::<_, !>(7);
     locks.single_flight("token", &CACHE, number).await.expect("no error");
 
     let warnings = log.matching(|record| {

@@ -17,7 +17,7 @@ fn rate(value: f64) -> Rate {
     (value, "EUR".to_owned())
 }
 
-async fn compute() -> Result<Rate, std::convert::Infallible> {
+async fn compute() -> Result<Rate, !> {
     Ok(rate(0.5))
 }
 

@@ -349,9 +349,7 @@ impl ManagerState<'_> {
             Phase::Requesting { .. } | Phase::Passing { .. }
                 if self.config.breaks(Broken::AskAgainAfterCut) => {}
             Phase::Requesting { token, .. } => self.give_up(&[token]),
-            Phase::Passing { old, new: _, .. }
-                if self.config.breaks(Broken::ForgetOldOnlyInPass) =>
-            {
+            Phase::Passing { old, .. } if self.config.breaks(Broken::ForgetOldOnlyInPass) => {
                 self.give_up(&[old]);
             }
             Phase::Passing { old, new, .. } => self.give_up(&[old, new]),

@@ -32,7 +32,7 @@ impl Preload {
         fs::write(dir.join("source.c"), self.source).expect("the directory is writable");
 
         let output = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O2", "-o", "library.so", "source.c", "-ldl"])
+            .args(["-std=c23", "-shared", "-fPIC", "-O2", "-o", "library.so", "source.c", "-ldl"])
             .current_dir(dir.path())
             .output()
             .map_err(|error| format!("cannot run the C compiler `cc`: {error}"))?;

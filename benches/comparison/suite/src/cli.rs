@@ -9,7 +9,7 @@ use clap::{Parser, ValueEnum};
 ///
 /// It starts its own Redis servers, runs every implementation on every workload for several rounds,
 /// and writes docs/benchmarks.md with its charts and the figures in README.md. Three rounds take
-/// about 45 minutes on two cores, and need an otherwise idle machine.
+/// about an hour on two cores, and need an otherwise idle machine.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
 pub(crate) struct Options {

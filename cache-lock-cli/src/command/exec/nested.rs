@@ -6,7 +6,7 @@
 //! It is only a warning: a background process also inherits the variables of an `exec` that has
 //! ended, and the inner `exec` may use another server.
 
-use std::{convert::Infallible, env, future::pending, time::Duration};
+use std::{env, future::pending, time::Duration};
 
 use super::Options;
 use crate::{
@@ -22,7 +22,7 @@ pub(super) const KEY: &str = "CACHE_LOCK_KEY";
 const LONG_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs beside the acquisition.
-pub(super) async fn warn_of_long_wait(server: &Server, options: &Options) -> Infallible {
+pub(super) async fn warn_of_long_wait(server: &Server, options: &Options) -> ! {
     let is_same_key = env::var(KEY).is_ok_and(|outer| outer == options.key);
     let is_same_namespace = env::var(OUTER_NAMESPACE).unwrap_or_default() == server.namespace();
 

@@ -28,7 +28,7 @@ pub(crate) struct Releases {
     /// The worst outcome so far.
     outcome: ReleaseOutcome,
     started: Instant,
-    replies: SmallVec<[(Arc<Lease>, Arc<ReleaseSlot>); 1]>,
+    replies: SmallVec<(Arc<Lease>, Arc<ReleaseSlot>), 1>,
 }
 
 impl Releases {
@@ -45,7 +45,7 @@ impl Releases {
         // A shutdown waits for the open sections, and then for this and for each request. Otherwise
         // the process could exit in between, with the lock still taken.
         let _running = manager.driver.running();
-        let mut requests = SmallVec::<[_; 1]>::new();
+        let mut requests = SmallVec::<_, 1>::new();
 
         for section in sections {
             let Some(own) = section.own() else { continue };

@@ -34,7 +34,7 @@ pub(super) struct Seat {
     /// One of them got no reply, and may still be executed.
     pub(super) unanswered: Option<Order>,
     /// Those whose outcome is not known yet.
-    pub(super) open: SmallVec<[Submitted; 1]>,
+    pub(super) open: SmallVec<Submitted, 1>,
 }
 
 impl Seat {
@@ -75,7 +75,7 @@ impl Seat {
 #[derive(Default)]
 pub(super) struct Ballots(Mutex<HashMap<LockKey, Holders>>);
 
-type Holders = SmallVec<[(OwnerToken, Ballot); 1]>;
+type Holders = SmallVec<(OwnerToken, Ballot), 1>;
 
 impl Ballots {
     pub(super) fn insert(&self, key: &LockKey, token: &OwnerToken, ballot: Ballot) {

@@ -33,7 +33,7 @@ use crate::{
 pub(super) const STALLED: Duration = Duration::from_millis(100);
 
 /// One item for each server, or for some of them.
-pub(super) type PerServer<T> = SmallVec<[T; 5]>;
+pub(super) type PerServer<T> = SmallVec<T, 5>;
 
 pub(super) struct Members {
     pub(super) links: Vec<Arc<Link>>,

@@ -15,7 +15,6 @@ mod reports;
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     mem,
     sync::{
         Arc, OnceLock,
@@ -134,7 +133,7 @@ impl Sentinels {
 
     /// The URL without a password.
     pub(super) fn name(&self) -> String {
-        let first = self.sentinels.first().map(Address::name).unwrap_or_default();
+        let first = self.sentinels.first().map_or_default(Address::name);
         format!(
             "{}?sentinelServiceName={}",
             first.replacen("://", "-sentinel://", 1),
@@ -246,11 +245,7 @@ impl Sentinels {
     }
 
     /// Polls a sentinel until it fails, and queries it at once when it announces a failover.
-    async fn listen(
-        &self,
-        number: usize,
-        outage: &mut Episode,
-    ) -> Result<Infallible, BackendError> {
+    async fn listen(&self, number: usize, outage: &mut Episode) -> Result<!, BackendError> {
         let connecting =
             timeout(self.settings.connect_timeout, self.connect(&self.sentinels[number]));
         let connected = connecting.await.map_err(|_| silent())?;

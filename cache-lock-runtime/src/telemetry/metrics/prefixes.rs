@@ -96,7 +96,7 @@ impl<T> Prefixes<T> {
 
 /// Reserves room for one more prefix. Returns false if none is left.
 fn reserve(room: &AtomicUsize) -> bool {
-    room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
+    room.try_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
 }
 
 /// Hashes only the length and three bytes. Few prefixes collide, and probing handles those.

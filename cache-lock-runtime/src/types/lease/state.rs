@@ -194,7 +194,7 @@ impl AtomicState {
 
     /// Returns the previous bits, as an error if `next` has left them unchanged.
     fn update(&self, next: impl FnMut(u64) -> Option<u64>) -> Result<u64, u64> {
-        self.bits.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next)
+        self.bits.try_update(Ordering::SeqCst, Ordering::SeqCst, next)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use child_process::Child;
 use example_support::try_join_all;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};

@@ -1,7 +1,5 @@
 //! Stubs for a build without the Redis store, which is a large part of what there is to compile.
 
-use std::convert::Infallible;
-
 use cache_lock::LockManager;
 
 use crate::{
@@ -21,7 +19,7 @@ pub async fn locks_on(url: &ServerUrl) -> Result<LockManager, Unusable> {
 
 /// A stub for a server's statistics.
 #[derive(Debug, Clone)]
-pub struct RedisStats(Infallible);
+pub struct RedisStats(!);
 
 impl RedisStats {
     /// Returns `None`, as for a server that denies its statistics.

@@ -3,7 +3,7 @@
 //! They have fixed times and a fixed order, so that a run of 30 s has a scale-out, a scale-in and a
 //! reused address.
 
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 

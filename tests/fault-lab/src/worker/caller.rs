@@ -1,12 +1,12 @@
 //! A caller: it acquires locks in each of the library's ways, and reports its sections.
 
-use std::{convert::Infallible, ops::ControlFlow, time::Duration};
+use std::{ops::ControlFlow, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockKey, LockOptions, SingleFlight, SingleFlightError, UnfencedGuard,
     finish_bodies,
 };
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::{
     runtime::Handle,
@@ -387,7 +387,7 @@ impl Caller {
                 sleep(plan.hold.min(Duration::from_millis(20))).await;
                 let _ = running.write(read, 0).await;
             }
-            Ok::<_, Infallible>(value)
+            Ok::<_, !>(value)
         };
 
         match self.locks.single_flight_fenced(key, &flight, compute).await {

@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use cache_lock::{LockError, LockGuard, LockOptions, cache_lock};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinSet;
 

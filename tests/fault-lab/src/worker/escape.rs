@@ -18,7 +18,7 @@ use std::{
 };
 
 use cache_lock::{LockError, LockGuard, LockKey, LockOptions, OnLost};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{sleep, timeout};
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cache_lock::{LockError, LockGuard, LockOptions, cache_lock};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinSet;
 

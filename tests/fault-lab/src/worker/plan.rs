@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cache_lock::OnDrop;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{

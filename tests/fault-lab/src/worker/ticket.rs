@@ -6,7 +6,7 @@
 use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use cache_lock::{LockError, LockGuard, LockOptions, LockTicket};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::sleep;
 

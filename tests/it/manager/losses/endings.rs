@@ -1,6 +1,6 @@
 //! Each way to end each kind of lock counts a missing record exactly once, before any renewal.
 
-use std::{convert::Infallible, future::pending, panic::AssertUnwindSafe, pin::pin};
+use std::{future::pending, panic::AssertUnwindSafe, pin::pin};
 
 use cache_lock::{LockGuard, LockManager, LockOptions, OnDrop, SingleFlight};
 use futures_util::FutureExt as _;
@@ -242,7 +242,7 @@ impl Case {
                 Kind::Flight => {
                     let compute = async || {
                         body.await;
-                        Ok::<_, Infallible>(())
+                        Ok::<_, !>(())
                     };
                     drop(locks.single_flight(KEY, &SingleFlight::new(), compute).await);
                 }

@@ -156,7 +156,7 @@ impl Row {
 
         let tally = processes[0].tally();
         let served = tally.served(length.div_duration_f64(self.time_per_call()));
-        let served = served.map(|share| format!(" served={share:.2}")).unwrap_or_default();
+        let served = served.map_or_default(|share| format!(" served={share:.2}"));
         tally.figures(managers.len(), requests) + &served
     }
 

@@ -17,7 +17,7 @@ static const volatile int64_t *now = &unset;
 
 __attribute__((constructor)) static void map_clock(void) {
     int file = open(getenv("SIMULATED_CLOCK"), O_RDONLY);
-    now = mmap(NULL, sizeof *now, PROT_READ, MAP_SHARED, file, 0);
+    now = mmap(nullptr, sizeof *now, PROT_READ, MAP_SHARED, file, 0);
 
     if (now == MAP_FAILED) {
         perror("cannot map SIMULATED_CLOCK");
@@ -25,7 +25,7 @@ __attribute__((constructor)) static void map_clock(void) {
     }
 }
 
-int gettimeofday(struct timeval *result, void *zone) {
+int gettimeofday(struct timeval *result, void *) {
     int64_t micros = *now;
     *result = (struct timeval){micros / 1000000, micros % 1000000};
     return 0;

@@ -30,7 +30,7 @@ keys! {
 
 async fn check() {
     let user = User { id: 1, address: ("x".to_owned(), vec![]) };
-    assert!(user.address.1.is_empty());
+    assert_eq!(user.address.1.len(), 0);
     assert_eq!(constant().await.unwrap(), "k:all");
     assert_eq!(nothing().await.unwrap(), "k");
     assert_eq!(field(&user).await.unwrap(), "k:1");

@@ -44,7 +44,7 @@ impl Store for Memory {
         if times == 0 {
             return Ok(String::new());
         }
-        let locked = lock.map(|lock| lock.key().to_string()).unwrap_or_default();
+        let locked = lock.map_or_default(|lock| lock.key().to_string());
         Ok(format!("{locked} {} {id}", self.name()))
     }
 
@@ -77,7 +77,7 @@ pub trait Unit {
 impl Unit for Memory {
     #[cache_lock(prefix = "unit", key = "{value}", or_else = ignore)]
     async fn nothing(&self, value: u64) {
-        assert!(!self.table.is_empty());
+        assert_ne!(self.table, "");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Hits on recorded values.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockKey, SingleFlight, single_flight::Recorded};
 use serde::{Deserialize, Serialize};
@@ -56,7 +56,7 @@ async fn record(clients: &Clients, lines: usize, pages: u32) -> Done {
     let text = serde_json::to_string(&value)?;
 
     for page in 0..pages {
-        let compute = async || Ok::<_, Infallible>(value.clone());
+        let compute = async || Ok::<_, !>(value.clone());
         clients.locks.single_flight(LockKey::new("page").part(page), &PAGES, compute).await?;
         redis::cmd("SET")
             .arg(format!("raw:{page}"))
@@ -68,7 +68,7 @@ async fn record(clients: &Clients, lines: usize, pages: u32) -> Done {
 }
 
 async fn hit(clients: Arc<Clients>, page: u32, lines: usize) -> Done {
-    let missed = || async { Ok::<Vec<Line>, Infallible>(Vec::new()) };
+    let missed = || async { Ok::<Vec<Line>, !>(Vec::new()) };
     let value =
         clients.locks.single_flight(LockKey::new("page").part(page), &PAGES, missed).await?;
     ensure(value.len() == lines, "a hit")

@@ -73,7 +73,7 @@ fn table(rows: &[Row]) -> Table {
             time(near.ours),
             time(near.baseline),
             ratio(near),
-            away.as_ref().map(ratio).unwrap_or_default(),
+            away.as_ref().map_or_default(ratio),
         ]);
     }
     table

@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 # Benchmarks
 
 `cargo run --release -p lock-bench` generates this page, the [full tables](benchmarks/tables.md), the sale's page and the
-figures in the README. With `--rounds 3` it takes about 45 minutes. It starts its own servers.
+figures in the README. With `--rounds 3` it takes about an hour. It starts its own servers.
 `--quick` takes a few minutes, and `--json FILE` writes the rows for programs.
 Key building, the attribute and hand-offs within a process have micro-benchmarks:
 `cargo bench --manifest-path benches/comparison/suite/Cargo.toml`.
@@ -76,7 +76,7 @@ pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
     let mut text = format!(
         "{INTRODUCTION}\nAll figures are from one {}run{} on loopback: {}.\nThe other crates are {}.\n",
         if options.quick { "quick " } else { "" },
-        options.rounds.map(|rounds| format!(" with `--rounds {rounds}`")).unwrap_or_default(),
+        options.rounds.map_or_default(|rounds| format!(" with `--rounds {rounds}`")),
         machine::description(),
         machine::versions(&["rslock", "redis-lock", "async-redis-lock", "distributed-lock-redis"])
             .join(", ")

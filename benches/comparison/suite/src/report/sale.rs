@@ -316,7 +316,7 @@ impl Target {
             format!("*{}* against *{}*", ours.name(), other.name()),
             digits(comparison.ratio()),
             comparison.range(),
-            ratio.map(verdict).unwrap_or_default(),
+            ratio.map_or_default(verdict),
         ])
     }
 }

@@ -15,8 +15,8 @@ use crate::{
 };
 
 /// Most requests name one lock, which needs no allocation.
-pub(super) type Acquisitions = SmallVec<[Arc<dyn Acquisition>; 1]>;
-pub(super) type Releases = SmallVec<[Arc<dyn Release>; 1]>;
+pub(super) type Acquisitions = SmallVec<Arc<dyn Acquisition>, 1>;
+pub(super) type Releases = SmallVec<Arc<dyn Release>, 1>;
 
 /// One command or script. It has at least one acquisition or release.
 pub(super) enum Request {

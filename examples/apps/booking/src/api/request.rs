@@ -1,7 +1,6 @@
 //! Extractors for a request's path, query and headers, which reject with the service's own errors.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::{HeaderName, HeaderValue, request::Parts};
@@ -44,10 +43,10 @@ impl FromRequestParts<AppState> for Parameters {
 pub(super) struct IdempotencyKey(pub(super) Option<domain::IdempotencyKey>);
 
 impl FromRequestParts<AppState> for IdempotencyKey {
-    type Rejection = Infallible;
+    type Rejection = !;
 
     /// Several headers count as one list, since a proxy may join them.
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, !> {
         let values = parts.headers.get_all(IDEMPOTENCY_KEY).iter().map(HeaderValue::as_bytes);
         Ok(Self(domain::IdempotencyKey::parse(Vec::from_iter(values).join(&b", "[..]))))
     }

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use argon2::password_hash;
-use rand::RngCore;
+use rand::Rng;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use super::hasher::Hasher;

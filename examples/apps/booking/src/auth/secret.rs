@@ -1,6 +1,6 @@
 use std::fmt;
 
-use rand::RngCore;
+use rand::Rng;
 
 /// The minimum length in bytes, which is the output size of the HMAC's hash.
 const SHORTEST: usize = 32;

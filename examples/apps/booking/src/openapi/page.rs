@@ -136,7 +136,7 @@ fn write_operation(page: &mut String, path: &str, method: &str, operation: &Valu
             page,
             "<tr><th scope=\"row\">{}</th><td>{}</td><td>{}</td></tr>",
             Text(status),
-            schema.map(kind).unwrap_or_default(),
+            schema.map_or_default(kind),
             prose(response, "description"),
         )?;
     }

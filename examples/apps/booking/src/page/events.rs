@@ -6,7 +6,6 @@
 //! time, since the browser's clock may be wrong.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
@@ -14,7 +13,7 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream};
 use maud::html;
-use rand::Rng;
+use rand::RngExt;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -68,7 +67,7 @@ pub(super) async fn stream(
         // The page was rendered for another user, so it shows the wrong name and buttons. The event
         // needs data, or the browser would ignore it.
         let event = Event::default().event("viewer").data("another");
-        let only = stream::iter([Ok::<_, Infallible>(event)]);
+        let only = stream::iter([Ok::<_, !>(event)]);
         return Ok(Sse::new(only).into_response());
     }
     // Refuse an empty page, so that it does not count among the watched pages.
@@ -98,7 +97,7 @@ struct StreamState {
 
 impl StreamState {
     /// The events, which end at shutdown or when the viewer's login expires.
-    fn events(self) -> impl Stream<Item = Result<Event, Infallible>> {
+    fn events(self) -> impl Stream<Item = Result<Event, !>> {
         stream::unfold(self, async |mut state| {
             let event = match state.last {
                 // Randomize the reconnection delay, so that the readers of a replica that shuts

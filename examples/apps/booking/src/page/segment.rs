@@ -1,7 +1,5 @@
 //! An extractor for a path parameter.
 
-use std::convert::Infallible;
-
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 
@@ -11,9 +9,9 @@ use axum::http::request::Parts;
 pub(super) struct Segment(pub(super) String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Segment {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, !> {
         let text = Path::<String>::from_request_parts(parts, state).await;
         Ok(Self(text.map_or_else(|_| String::new(), |Path(text)| text)))
     }

@@ -1,11 +1,9 @@
 //! The visitor of a page.
 
-use std::convert::Infallible;
-
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use cookie::Cookie;
-use rand::RngCore;
+use rand::Rng;
 
 use super::flash::Flash;
 use super::{cookies, csrf};
@@ -58,9 +56,9 @@ impl Visitor {
 }
 
 impl FromRequestParts<AppState> for Visitor {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, !> {
         let session = cookies::get(&parts.headers, cookies::SESSION)
             .and_then(|token| Some((state.tokens.verify(&token).ok()?, token)));
         let (identity, session) = session.unzip();

@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hyper::Method;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::Barrier;
 
 use crate::client::{Client, ClientError, Response};

@@ -2,19 +2,17 @@
 //!
 //! No connection can be made, so these methods are unreachable.
 
-use std::convert::Infallible;
-
 use example_support::{ServerUrl, Unusable, unusable};
 
 use crate::sale::inventory::LocalInventory;
 
 /// A stub for a connected MongoDB server.
 #[derive(Debug, Clone)]
-pub(crate) struct Mongo(Infallible);
+pub(crate) struct Mongo(!);
 
 /// A database on such a server.
 #[derive(Debug, Clone)]
-pub(crate) struct Database(Infallible);
+pub(crate) struct Database(!);
 
 impl Mongo {
     /// A stub for the server's version.
