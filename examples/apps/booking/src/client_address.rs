@@ -70,7 +70,7 @@ mod tests {
     fn a_client_cannot_choose_its_address() {
         let mut headers = HeaderMap::new();
         for value in ["10.0.0.1", "10.0.0.2, 10.0.0.3", "\u{e9}, 10.0.0.3"] {
-            headers.append("x-forwarded-for", value.parse().expect("a header"));
+            headers.append("x-forwarded-for", value.as_bytes().try_into().expect("a header"));
             let last = value.rsplit(' ').next();
             assert_eq!(forwarded(&headers).map(|a| a.to_string()).as_deref(), last);
         }

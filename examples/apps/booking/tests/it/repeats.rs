@@ -22,7 +22,7 @@ async fn keyed(
 ) -> Response {
     let mut request = Request::post(path)
         .header("content-type", "application/json")
-        .header("idempotency-key", key);
+        .header("idempotency-key", key.as_bytes());
     if let Some(token) = token {
         request = request.header("authorization", format!("Bearer {token}"));
     }
