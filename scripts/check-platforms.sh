@@ -8,7 +8,6 @@ windows=x86_64-pc-windows-msvc
 targets=(aarch64-apple-darwin "$windows")
 
 rustup target add "${targets[@]}"
-[ "${1:-}" != --is-possible ] || exit 0
 
 check() { cargo check --quiet --locked "$@"; }
 
@@ -19,11 +18,22 @@ for target in "${targets[@]}"; do
         --no-default-features --features cache-lock/tls-no-provider,cache-lock/metrics
 done
 
-# The MongoDB driver needs AWS-LC. A check links nothing, so it can skip that crate's build script,
-# which Cargo does if the configuration has an entry for the script's library.
+# Prints the key of a crate's build script in Cargo's configuration.
+script_of() { # CRATE LIBRARY
+    local version
+    version=$(sed -n "/^name = \"$1\"$/{n;s/^version = \"\(.*\)\"/\1/p;}" Cargo.lock)
+    echo "target.$windows.${2}_${version//./_}"
+}
+
+# The MongoDB driver needs AWS-LC, and `tls` needs ring. A check links nothing, so it can skip their
+# build scripts, which Cargo does if the configuration has their output.
 echo "the services and examples on $windows"
-version=$(sed -n '/^name = "aws-lc-sys"$/{n;s/^version = "\(.*\)"/\1/p;}' Cargo.lock)
-script=target.$windows.aws_lc_${version//./_}
-without_c=(--target "$windows" --config "$script.rustc-cfg=['universal']" --config "$script.include=''")
+aws_lc=$(script_of aws-lc-sys aws_lc)
+without_c=(
+    --target "$windows"
+    --config "$aws_lc.rustc-cfg=['universal', 'aws_lc_has_native_private_seed']"
+    --config "$aws_lc.include=''"
+    --config "$(script_of ring ring_core)_.rustc-link-lib=[]"
+)
 check --package guide --package in-axum --package shop --package seckill "${without_c[@]}"
 check --package cache-lock --examples --features mongodb,serde "${without_c[@]}"
