@@ -21,4 +21,6 @@ mod same_body;
 mod servers;
 #[cfg(all(unix, feature = "mongodb"))]
 mod signals;
+#[cfg(all(unix, feature = "mongodb", feature = "tls"))]
+mod tls;
 mod waits;
