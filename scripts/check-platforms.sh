@@ -25,8 +25,8 @@ script_of() { # CRATE LIBRARY
     echo "target.$windows.${2}_${version//./_}"
 }
 
-# The MongoDB driver needs AWS-LC, and `tls` needs ring. A check links nothing, so it can skip their
-# build scripts, which Cargo does if the configuration has their output.
+# The MongoDB driver needs AWS-LC, and our dev-dependencies need ring. A check links nothing, so it
+# can skip their build scripts, which Cargo does if the configuration has their output.
 echo "the services and examples on $windows"
 aws_lc=$(script_of aws-lc-sys aws_lc)
 without_c=(
