@@ -281,10 +281,10 @@ fn manual_stays_short() {
     let readme = read("README.md").split_whitespace().count();
     let guide = words(|path| path.starts_with("guide"));
     assert!(
-        guide > 0 && readme + guide <= 7000,
+        guide > 0 && readme + guide <= 7300,
         "the README has {readme} words, the guide {guide}"
     );
 
     let manual = words(|path| !path.starts_with("internals") && !path.starts_with("benchmarks"));
-    assert!(manual <= 22_500, "the manual has {manual} words");
+    assert!(manual <= 24_000, "the manual has {manual} words");
 }

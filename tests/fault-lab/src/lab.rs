@@ -152,7 +152,6 @@ impl<'a> Lab<'a> {
                 url: backend.url(process, foreign),
                 variables: clock.map_or(Vec::new(), JumpingClock::variables),
                 work: work.clone(),
-                same_commit: true,
             };
 
             let program = other.filter(|_| schedule.runs_other_commit(process));

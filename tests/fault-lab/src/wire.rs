@@ -97,9 +97,6 @@ pub(crate) struct Assignment {
     /// The environment variables of the process.
     pub(crate) variables: Vec<(String, String)>,
     pub(crate) work: Work,
-    /// Only a worker of a1f3da0e requires this field.
-    #[serde(default)]
-    pub(crate) same_commit: bool,
 }
 
 /// From a process to the judge. Times are nanoseconds of CLOCK_MONOTONIC.

@@ -8,10 +8,7 @@ use super::{
     rule::{Rule, Violation, describe},
     safety::not_excused,
 };
-use crate::{
-    clock::millis,
-    history::{History, LOCK_DELAY, Section},
-};
+use crate::history::{History, LOCK_DELAY, Section};
 
 pub(super) fn check_delays(history: &History, found: &mut Vec<Violation>) {
     for [dropped, next] in history.successions() {
@@ -60,7 +57,6 @@ pub(super) fn delayed_until(history: &History, section: &Section) -> Option<u64>
         return Some(end);
     }
 
-    // The delay ends with a lease that is not renewed. A worker of a1f3da0e releases this long before.
-    let drift = section.expire / 100 + millis(2);
-    Some(end.min(section.valid_until.saturating_sub(drift)))
+    // The delay ends with a lease that is not renewed.
+    Some(end.min(section.valid_until))
 }
