@@ -123,10 +123,10 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
         );
     } else if let Some(span) = args.finish_on_drop {
         errors.at(span, "a call of a plain `fn` cannot be dropped; remove `on_drop`, or make this an `async fn`");
-    } else if args.on_lost != Some(OnLostArg::Finish) {
+    } else if args.on_lost == Some(OnLostArg::Cancel) {
         errors.at(
             item.sig.fn_token.span,
-            "a plain `fn` cannot be cancelled when its lock is lost; make it an `async fn`, or write `on_lost = \"finish\"` to let it run to its end",
+            "a plain `fn` cannot be cancelled when its lock is lost; make it an `async fn`, or remove `on_lost`, so that it runs to its end and then reports the loss",
         );
     }
 

@@ -22,7 +22,7 @@ use crate::{
         manager_core::Core,
         protection, scope,
     },
-    types::{error::LockError, fence::FencingToken, key::LockKey},
+    types::{error::LockError, fence::FencingToken, key::LockKey, options::Role},
     util::clock::Instant,
 };
 
@@ -186,10 +186,11 @@ where
     LockError::check_key(&key)?;
 
     let plan = options.kind.plan()?;
-    let settings = manager
+    let mut settings = manager
         .prefixes
         .refined(&key, &options.lock_options())
         .resolve(&manager.defaults, fenced)?;
+    settings.role = Role::Flight { is_repeatable: options.is_repeatable };
 
     let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
     let is_locked_by_caller = !plan.local && scope::enclosing_on(manager.id, &id.key).is_some();

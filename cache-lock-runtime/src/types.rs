@@ -13,6 +13,7 @@ pub(crate) mod lease;
 pub(crate) mod namespace;
 pub(crate) mod options;
 pub(crate) mod owner;
+pub(crate) mod policy;
 pub(crate) mod renewal_state;
 pub(crate) mod section_state;
 #[cfg(feature = "redis")]

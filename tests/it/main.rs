@@ -8,6 +8,7 @@ mod attribute;
 mod blocking;
 mod combine;
 mod docs;
+mod endings;
 mod exclusive;
 mod fairness;
 mod faults;

@@ -40,7 +40,7 @@ impl Expansion<'_> {
         let site = Span::mixed_site();
         let private = self.crate_path.private(site);
 
-        let is_cancellable = self.function.is_async && !self.runs_to_its_end();
+        let is_cancellable = self.function.is_async && !self.keeps_its_value();
         let hold = if is_cancellable { "hold" } else { "hold_to_end" };
         if self.args.when.is_none() {
             return self.call_and_wait(hold, quote_spanned!(site=> &#guard, body));
@@ -64,22 +64,26 @@ impl Expansion<'_> {
     }
 
     fn return_value(&self) -> TokenStream {
-        if self.runs_to_its_end() {
+        if self.keeps_its_value() {
             return quote_spanned!(Span::mixed_site()=> outcome);
         }
 
         let private = self.private();
         let lost = self.lost();
+        let outcome = match self.function.is_async {
+            true => quote_spanned!(Span::mixed_site()=> outcome),
+            false => quote_spanned!(Span::mixed_site()=> #private::Ok(outcome)),
+        };
         quote_spanned! {Span::mixed_site()=>
-            match #private::settle(outcome, loss, |value| #private::returned(value).cache_lock_is_error()) {
+            match #private::settle(#outcome, loss, |value| #private::returned(value).cache_lock_is_error()) {
                 #private::Ok(value) => value,
                 #private::Err(error) => #lost,
             }
         }
     }
 
-    /// Whether the body runs to its end after the lock is lost.
-    fn runs_to_its_end(&self) -> bool {
+    /// Whether the body runs to its end after the lock is lost, and its value is returned.
+    fn keeps_its_value(&self) -> bool {
         self.args.on_lost == Some(OnLostArg::Finish)
     }
 
@@ -90,7 +94,7 @@ impl Expansion<'_> {
         let guard = self.guard();
         let release = self.call_and_wait("release", guard.to_token_stream());
 
-        match (self.args.when.is_some(), self.runs_to_its_end()) {
+        match (self.args.when.is_some(), self.keeps_its_value()) {
             (false, false) => quote_spanned!(site=> let loss = #release;),
             (false, true) => quote_spanned!(site=> #release;),
             (true, false) => quote_spanned! {site=>

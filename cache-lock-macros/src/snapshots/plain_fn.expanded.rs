@@ -11,9 +11,7 @@ fn append(path: &str, line: String) -> Result<(), Error> {
             ::cache_lock::private::KeyBuilder::value(&mut key, &path, "");
             ::cache_lock::private::KeyBuilder::finish(&key)
         };
-        let options = &const {
-            ::cache_lock::LockOptions::new().on_lost(::cache_lock::OnLost::Finish)
-        };
+        let options = &const { ::cache_lock::LockOptions::new() };
         let __manager = ::cache_lock::private::manager();
         guard = match ::cache_lock::private::blocking::acquire_unfenced(
             __manager,
@@ -53,8 +51,17 @@ fn append(path: &str, line: String) -> Result<(), Error> {
         });
         ::cache_lock::private::blocking::hold_to_end(&guard, body)
     };
-    ::cache_lock::private::blocking::release(guard);
-    outcome
+    let loss = ::cache_lock::private::blocking::release(guard);
+    match ::cache_lock::private::settle(
+        ::cache_lock::private::Ok(outcome),
+        loss,
+        |value| ::cache_lock::private::returned(value).cache_lock_is_error(),
+    ) {
+        ::cache_lock::private::Ok(value) => value,
+        ::cache_lock::private::Err(error) => {
+            <Result<(), Error> as ::cache_lock::private::ReportLockError>::report(error)
+        }
+    }
 }
 fn sell(item_id: u64, amount: u32) -> Result<(), SaleError> {
     {

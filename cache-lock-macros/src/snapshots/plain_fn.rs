@@ -1,4 +1,4 @@
-#[cache_lock(prefix = "file", key = "{path}", on_lost = "finish")]
+#[cache_lock(prefix = "file", key = "{path}")]
 fn append(path: &str, line: String) -> Result<(), Error> {
     File::options().append(true).open(path)?.write_all(line.as_bytes())?;
     Ok(())

@@ -23,7 +23,7 @@ use crate::{
     protocol::messages::{ReleaseOutcome, ReleaseRequest},
     telemetry::metrics::Prefix,
     types::{
-        ending::{Disposal, Stage, Times, Verdict, decide, has_lock_delay},
+        ending::{Disposal, Stage, Times, decide},
         error::{LockError, LostReason},
         lease::Lease,
         options::Settings,
@@ -86,10 +86,7 @@ impl Section {
         let section = Self { manager, lock: Lock::Own(OwnLock { acquired, id, prefix }) };
 
         // Such a body is never polled again.
-        let mut progress = section.lease().section.progress.lock();
-        if progress.stage == Stage::Running {
-            progress.stage = Stage::Cancelled(notified);
-        }
+        section.cut_off(notified, true);
     }
 }
 
@@ -134,24 +131,50 @@ impl Section {
     }
 }
 
-/// The stages.
+/// The transitions between stages. A reentrant body has no stage of its own.
 impl Section {
-    /// Moves on to a stage, unless the section has ended. A reentrant body has no stage of its own,
-    /// but if it is cut off, it delays the release of its enclosing section.
-    pub(crate) fn enter(&self, stage: Stage) {
-        let mut progress = self.lease().section.progress.lock();
-
-        match (self.reentry(), stage) {
-            (None, _) if !progress.has_ended() => progress.stage = stage,
-            (Some(inner), Stage::Dropped(time) | Stage::Cancelled(time))
-                if has_lock_delay(&inner.settings) =>
-            {
-                progress.inner_cut_off = Some(time);
-            }
-            _ => {}
-        }
+    pub(crate) fn start_body(&self) {
+        self.advance(|stage| (stage == Stage::Unstarted).then_some(Stage::Running));
     }
 
+    /// The body has ended, or the caller has a plain guard.
+    pub(crate) fn complete(&self) {
+        let is_open = |stage| matches!(stage, Stage::Unstarted | Stage::Running);
+        self.advance(|stage| is_open(stage).then_some(Stage::Completed));
+    }
+
+    /// The body was dropped before its end. If it is reentrant, that delays the release of its
+    /// enclosing section.
+    pub(crate) fn cut_off(&self, now: Instant, is_cancelled: bool) {
+        if self.reentry().is_some_and(|inner| inner.settings.policy().delays) {
+            self.lease().section.progress.lock().inner_cut_off = Some(now);
+        }
+
+        let next = if is_cancelled { Stage::Cancelled(now) } else { Stage::Dropped(now) };
+        self.advance(|stage| (stage == Stage::Running).then_some(next));
+    }
+
+    /// A plain guard becomes a ticket.
+    pub(crate) fn issue_ticket(&self, until: Instant) {
+        self.advance(|stage| (stage == Stage::Completed).then_some(Stage::Ticket(until)));
+    }
+
+    /// No work has run under a plain guard.
+    pub(crate) fn mark_unused(&self) {
+        self.advance(|stage| (stage == Stage::Completed).then_some(Stage::Unstarted));
+    }
+
+    /// `next` returns `None` for a stage that it cannot leave. A shutdown may end a section at any time.
+    fn advance(&self, next: impl FnOnce(Stage) -> Option<Stage>) {
+        if self.own().is_some() {
+            let stage = &mut self.lease().section.progress.lock().stage;
+            *stage = next(*stage).unwrap_or(*stage);
+        }
+    }
+}
+
+/// The end.
+impl Section {
     /// Makes the enclosing `finish_bodies` wait for this section, if that applies.
     pub(crate) fn protect(&self) -> Option<Protected> {
         let lease = self.lease();
@@ -160,7 +183,9 @@ impl Section {
 
     /// Notes that the caller has left during the body, which began after it had `waited`.
     pub(crate) fn note_departure(&self, waited: Duration) {
-        if let Some(OwnLock { acquired, .. }) = self.own() {
+        if let Some(OwnLock { acquired, .. }) = self.own()
+            && self.settings().policy().has_client
+        {
             let held = acquired.lease.acquired().elapsed();
             self.manager.queues.note_departure(&acquired.entry, waited, held);
         }
@@ -168,21 +193,7 @@ impl Section {
 
     /// The loss that replaces the value of a body, once its section has ended.
     pub(crate) fn reported_loss(&self) -> Option<LockError> {
-        let loss = self.lease().counted_loss()?;
-        let progress = *self.lease().section.progress.lock();
-
-        self.verdict(progress, Instant::now()).reports_loss.then_some(loss)
-    }
-
-    fn verdict(&self, Progress { stage, inner_cut_off }: Progress, now: Instant) -> Verdict {
-        let lease = self.lease();
-        let limit = if lease.settings.renew { lease.hold_limit() } else { lease.deadline() };
-
-        decide(
-            stage,
-            self.settings(),
-            Times { acquired: lease.acquired(), inner_cut_off, limit, now },
-        )
+        self.lease().known_loss().filter(|_| self.settings().policy().reports_loss)
     }
 
     /// Ends the section in this process. Also returns whether its lease was still valid.
@@ -204,10 +215,15 @@ impl Section {
             sections.close(own.id);
         }
 
-        // After a shutdown, a lease is still valid, but its holder has been notified of a loss. The
+        // After a shutdown or `max_hold`, a lease may still be valid, but its holder has seen a loss. The
         // outcome and the metrics must agree with that.
         let in_time = in_time && lease.state().lost_reason().is_none();
-        counts.let_go(own.prefix, lease, now, in_time);
+        counts.let_go(own.prefix, now - lease.acquired());
+        if !in_time {
+            // A lease that was released after its deadline has no recorded loss.
+            let reason = lease.state().lost_reason().unwrap_or_else(|| lease.expiry_reason());
+            queues.report_loss(lease, reason);
+        }
 
         let released = match ending {
             // The record is known to be gone, so a request would only delay the caller's error by
@@ -233,7 +249,12 @@ impl Section {
             return None;
         }
 
-        let disposal = self.verdict(*progress, now).lock;
+        let lease = self.lease();
+        let limit = if lease.settings.renew { Instant::FAR } else { lease.deadline() };
+        let Progress { stage, inner_cut_off } = *progress;
+        let times = Times { acquired: lease.acquired(), inner_cut_off, limit, now };
+
+        let disposal = decide(stage, &lease.settings, times);
         let is_kept = matches!(disposal, Disposal::Keep(_));
         progress.stage = if is_kept { Stage::Keeping } else { Stage::Ended };
         Some(disposal)

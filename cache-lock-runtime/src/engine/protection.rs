@@ -2,20 +2,23 @@
 //!
 //! While a request is polled, it is on a stack of its task, and a body that starts registers with it.
 //! That body hides the request from its own calls, since they end with it anyway.
+//!
+//! A group runs in a task of its own, which no request can see. So that task is a request too, which
+//! its last caller drops.
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
+use super::renewer::LONG_HOLD;
 use crate::{
     driver::Driver,
-    types::{
-        key::LockKey,
-        kind::Lane,
-        options::{Role, Settings},
-    },
+    types::{key::LockKey, options::Settings},
     util::{
         clock::Instant,
         mutex::Mutex,
@@ -39,18 +42,37 @@ pub(crate) struct Request {
     dropped: OnceLock<(Instant, Arc<Driver>)>,
     /// A body may have moved to another task, and then ends without a poll of the request.
     body_ended: Signal,
+    /// Its caller has dropped it, whether or not a body was running.
+    is_abandoned: AtomicBool,
+    /// For a group, the requests of its calls.
+    of_calls: Vec<Arc<Self>>,
 }
 
 #[derive(Clone)]
 pub(crate) struct Body {
     pub(crate) driver: Arc<Driver>,
     pub(crate) key: LockKey,
-    /// The end of `max_hold`, if the body has one.
-    hold_limit: Option<Instant>,
+    acquired: Instant,
+    max_hold: Option<Duration>,
     expire: Duration,
 }
 
+impl Body {
+    /// How long it may run: from its acquisition with `max_hold`, and otherwise from the drop.
+    fn time(&self) -> Duration {
+        self.max_hold.unwrap_or(self.expire * LONG_HOLD)
+    }
+
+    fn end(&self, dropped: Instant) -> Instant {
+        self.max_hold.map_or(dropped, |_| self.acquired) + self.time()
+    }
+}
+
 impl Request {
+    pub(crate) fn of_group(of_calls: Vec<Arc<Self>>) -> Self {
+        Self { of_calls, ..Self::default() }
+    }
+
     /// Makes this the request of the running code, until the result is dropped.
     pub(crate) fn enter(self: &Arc<Self>) -> Pushed<Option<Arc<Self>>> {
         task_stack::push(&REQUESTS, [Some(Arc::clone(self))])
@@ -60,8 +82,17 @@ impl Request {
         !self.bodies.lock().is_empty()
     }
 
-    /// Returns false if no body runs, so that the request can end at once.
+    /// Returns false if the request can end at once, as it can if no body runs.
     pub(crate) fn mark_dropped(&self) -> bool {
+        self.is_abandoned.store(true, Ordering::Release);
+
+        // Timeouts inside their requests have dropped all calls of this group. They would end any
+        // other body too.
+        let goes_on = |request: &Arc<Self>| !request.is_abandoned.load(Ordering::Acquire);
+        if !self.of_calls.is_empty() && self.of_calls.iter().all(goes_on) {
+            return false;
+        }
+
         let bodies = self.bodies.lock();
         let Some(body) = bodies.values().next() else { return false };
 
@@ -73,7 +104,7 @@ impl Request {
     /// the last of them.
     pub(crate) async fn wait_for_bodies(&self) -> Option<Body> {
         let (dropped, driver) = self.dropped.get()?;
-        let end = |body: &Body| body.hold_limit.unwrap_or(*dropped + body.expire);
+        let end = |body: &Body| body.end(*dropped);
 
         // A call that was already waiting at the drop may start a body with more time.
         loop {
@@ -90,12 +121,14 @@ impl Request {
     async fn stop_call(self: Arc<Self>) {
         let Some((dropped, driver)) = self.dropped.get() else { return };
         let expire = self.bodies.lock().values().map(|body| body.expire).max().unwrap_or_default();
+        let time = self.bodies.lock().values().map(Body::time).max().unwrap_or_default();
 
         // A body that is still running after a while may depend on this call, as in a buffered stream
         // that is polled only between calls. The call then goes on, if half of the time is left for it.
-        let is_early = Instant::now() < *dropped + expire / 2;
-        let patience = if is_early { *dropped + expire / 10 } else { Instant::FAR };
-        if driver.within(patience, self.wait_for_bodies()).await.is_none() {
+        // That time is limited even with a long `max_hold`, or a loop of such calls would go on.
+        let is_early = Instant::now() < *dropped + time.min(expire * LONG_HOLD) / 2;
+        let until = if is_early { *dropped + expire / 10 } else { Instant::FAR };
+        if driver.within(until, self.wait_for_bodies()).await.is_none() {
             return;
         }
 
@@ -105,7 +138,8 @@ impl Request {
     }
 }
 
-fn current() -> Option<Arc<Request>> {
+/// The request of the running code.
+pub(crate) fn current() -> Option<Arc<Request>> {
     task_stack::read(&REQUESTS, |requests| requests.next().cloned().flatten())
 }
 
@@ -135,27 +169,17 @@ pub(crate) struct Protected {
 }
 
 impl Protected {
-    /// Returns `None` outside a request. A reader, a leader and a body that has chosen its `on_drop`
-    /// are not protected either.
+    /// Returns `None` outside a request, and for a body that its policy does not protect.
     pub(crate) fn begin(
         driver: &Arc<Driver>,
         key: &LockKey,
         settings: &Settings,
         acquired: Instant,
     ) -> Option<Self> {
-        if settings.on_drop.is_some() || settings.lane == Lane::Read || settings.role == Role::Term
-        {
-            return None;
-        }
-
-        let request = current()?;
-        let hold_limit = settings.max_hold.map(|max_hold| acquired + max_hold);
-        let body = Body {
-            driver: Arc::clone(driver),
-            key: key.clone(),
-            hold_limit,
-            expire: settings.expire,
-        };
+        let request = current().filter(|_| settings.policy().is_protected)?;
+        let Settings { max_hold, expire, .. } = *settings;
+        let body =
+            Body { driver: Arc::clone(driver), key: key.clone(), acquired, max_hold, expire };
 
         let mut bodies = request.bodies.lock();
         let number = bodies.last_key_value().map_or(0, |(last, _)| last + 1);

@@ -6,7 +6,9 @@
 use std::{
     cell::RefCell,
     mem,
+    num::NonZeroUsize,
     pin::{Pin, pin},
+    ptr::NonNull,
     rc::{Rc, Weak},
     sync::{Arc, OnceLock},
     task::{Context, Poll},
@@ -30,7 +32,7 @@ thread_local! {
 /// Work that encloses the running code. Both kinds share a stack, so an acquisition reads only one.
 enum Frame {
     Body(Body),
-    LocalFlight { manager: u64, key: LockKey },
+    LocalFlight { manager: u64, key: LockKey, address: NonZeroUsize },
 }
 
 impl Frame {
@@ -38,6 +40,17 @@ impl Frame {
         match self {
             Self::Body(body) => Some(body),
             Self::LocalFlight { .. } => None,
+        }
+    }
+
+    /// An address that no other running body has. A leader's term has none, since it is a loop of jobs
+    /// that nothing retries as a whole.
+    fn identity(&self) -> Option<NonZeroUsize> {
+        match self {
+            Self::Body(Body { reentrant: Some(calls), .. }) => Some(address(&**calls)),
+            Self::Body(Body { lease, .. }) if lease.settings.role == Role::Term => None,
+            Self::Body(Body { lease, .. }) => Some(address(&**lease)),
+            Self::LocalFlight { address, .. } => Some(*address),
         }
     }
 
@@ -54,6 +67,10 @@ impl Frame {
             Self::LocalFlight { key, .. } => key,
         }
     }
+}
+
+fn address<T>(value: &T) -> NonZeroUsize {
+    NonNull::from(value).addr()
 }
 
 /// A body that is being polled under a lease.
@@ -148,14 +165,16 @@ pub(crate) fn poll_in<F: Future>(
     future.poll(context)
 }
 
-/// Polls a future as the computation of a single flight that has no lease.
+/// Polls a future as the computation of a single flight that has no lease. `key` must be the call's own,
+/// since its address identifies the computation.
 pub(crate) fn poll_in_local_flight<F: Future>(
     manager: u64,
-    key: LockKey,
+    key: &LockKey,
     future: Pin<&mut F>,
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
-    let _pushed = task_stack::push(&FRAMES, [Frame::LocalFlight { manager, key }]);
+    let frame = Frame::LocalFlight { manager, key: key.clone(), address: address(key) };
+    let _pushed = task_stack::push(&FRAMES, [frame]);
     future.poll(context)
 }
 
@@ -180,14 +199,14 @@ pub(crate) fn is_enclosed(manager: u64) -> bool {
     })
 }
 
-/// Whether a body or a local single flight of any manager encloses the caller. A leader's term does
-/// not count, since it is a loop of jobs that nothing retries as a whole.
-pub(crate) fn is_in_body() -> bool {
-    let is_term = |body: &Body| body.lease.settings.role == Role::Term && body.reentrant.is_none();
+/// Identifies the innermost body or local single flight of any manager that encloses the caller.
+pub(crate) fn innermost() -> Option<NonZeroUsize> {
+    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::identity).next())
+}
 
-    task_stack::read(&FRAMES, |mut frames| {
-        Iterator::any(&mut frames, |frame| !frame.body().is_some_and(is_term))
-    })
+/// Whether the body that [`innermost`] has identified encloses the caller.
+pub(crate) fn is_inside(body: NonZeroUsize) -> bool {
+    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::identity).any(|it| it == body))
 }
 
 /// The keys of `manager` that enclose the caller, the outermost first.

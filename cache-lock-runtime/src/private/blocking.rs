@@ -6,7 +6,11 @@ use crate::{
         acquire::Access, blocking::BlockingGuard, guard::UnfencedGuard, guards::Guards,
         manager::LockManager, shared::SharedGuard,
     },
-    types::{error::LockError, key::LockKey, options::LockOptions},
+    types::{
+        error::LockError,
+        key::LockKey,
+        options::{LockOptions, Role},
+    },
 };
 
 /// # Errors
@@ -17,7 +21,7 @@ pub fn acquire(
     key: LockKey,
     options: &LockOptions,
 ) -> Result<BlockingGuard, LockError> {
-    manager?.blocking().acquire_fenced(key, options, Access::FENCED.for_body())
+    manager?.blocking().acquire_fenced(key, options, Access::FENCED.with_role(Role::BlockingBody))
 }
 
 /// # Errors
@@ -27,7 +31,7 @@ pub fn acquire_unfenced(
     key: LockKey,
     options: &LockOptions,
 ) -> Result<BlockingGuard<UnfencedGuard>, LockError> {
-    manager?.blocking().acquire_as(key, options, Access::UNFENCED.for_body())
+    manager?.blocking().acquire_as(key, options, Access::UNFENCED.with_role(Role::BlockingBody))
 }
 
 /// # Errors
@@ -37,7 +41,7 @@ pub fn acquire_read(
     key: LockKey,
     options: &LockOptions,
 ) -> Result<BlockingGuard<SharedGuard>, LockError> {
-    manager?.blocking().acquire_share(key, options, Access::READ.for_body())
+    manager?.blocking().acquire_share(key, options, Access::READ.with_role(Role::BlockingBody))
 }
 
 /// # Errors
@@ -48,7 +52,11 @@ pub fn acquire_permit(
     permits: usize,
     options: &LockOptions,
 ) -> Result<BlockingGuard<SharedGuard>, LockError> {
-    manager?.blocking().acquire_share(key, options, Access::permit(permits)?.for_body())
+    manager?.blocking().acquire_share(
+        key,
+        options,
+        Access::permit(permits)?.with_role(Role::BlockingBody),
+    )
 }
 
 /// Makes rustc infer `FnOnce` for a body. Otherwise it infers `FnMut` for a body that returns
@@ -62,8 +70,7 @@ pub fn hold_to_end<G: Guards, T>(guard: &BlockingGuard<G>, body: impl FnOnce() -
     guard.hold_to_end(body)
 }
 
-/// Releases a lock after its body has ended.
-pub fn release<G: Guards>(guard: BlockingGuard<G>) {
-    // A plain `fn` has `on_lost = "finish"`, so no loss replaces its value.
-    guard.finish();
+/// Releases a lock after its body has ended. Returns the loss that has to replace the body's value.
+pub fn release<G: Guards>(guard: BlockingGuard<G>) -> Option<LockError> {
+    guard.finish()
 }

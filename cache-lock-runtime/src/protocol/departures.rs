@@ -44,9 +44,11 @@ impl Departures {
     }
 
     /// The ages at which a waiter would probably leave during its section, the highest first. The
-    /// margins allow for the 5 % above, for clients' timers, and for a section of twice the mean.
+    /// margins allow for the 5 % above, for clients' timers, and for a mean section. With two
+    /// sections, two workers with long bodies keep passing over each other (the test
+    /// `order_returns_if_all_callers_can_be_served`).
     pub(super) fn risky_ages(&self, section: Duration) -> impl Iterator<Item = Range<Duration>> {
         let deadlines = self.0.iter().rev().filter(|(_, departure)| departure.is_repeated);
-        deadlines.map(move |(&age, _)| age.saturating_sub(age / 8 + section * 2)..age + age / 10)
+        deadlines.map(move |(&age, _)| age.saturating_sub(age / 8 + section)..age + age / 10)
     }
 }

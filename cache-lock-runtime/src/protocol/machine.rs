@@ -39,7 +39,6 @@ use super::{
 use crate::{
     types::{
         kind::{Contention, Lane},
-        options::Role,
         owner::OwnerToken,
         waiter::{Refusal, Waiter},
     },
@@ -171,13 +170,16 @@ impl Machine<'_> {
     /// Removes a waiter whose future was dropped. If the waiter had been handed a lease, that lease
     /// ends.
     pub(crate) fn leave(&mut self, waiter: &Arc<Waiter>) {
-        // A group or a flight drops a wait that it no longer needs, although its callers stay.
-        let has_left = !matches!(waiter.settings.role, Role::Group | Role::Flight { .. });
+        // A wait for others is dropped once it is no longer needed, although its callers stay.
+        let has_left = !waiter.settings.policy().waits_for_others;
+        // For permits, only the drops in a body count. With those in the queue, workers that could all
+        // be served keep failing (the test `order_returns_if_all_callers_can_be_served`).
+        let counts = has_left && self.env.lane == Lane::Exclusive;
         let age = self.env.now - waiter.arrived;
 
         // Such a drop would renew its own cause, and the order of arrival would never return.
-        let section = self.queue.mean_section.get().unwrap_or_default();
-        if has_left && !self.queue.waiters.was_passed_over_in_vain(waiter, age, section) {
+        let section = self.queue.mean_section.uncapped;
+        if counts && !self.queue.waiters.was_passed_over_in_vain(waiter, age, section) {
             self.note_departure(age);
         }
 
@@ -192,14 +194,12 @@ impl Machine<'_> {
 
     /// Notes that a call was dropped at this age, in the queue or in its body.
     pub(crate) fn note_departure(&mut self, age: Duration) {
-        if self.env.lane == Lane::Exclusive {
-            self.queue.waiters.departures.note(age, self.env.now);
-        }
+        self.queue.waiters.departures.note(age, self.env.now);
     }
 
     /// Puts the waiter first that gets the next lease.
     fn choose_next(&mut self) {
-        let section = self.queue.mean_section.get().unwrap_or_default();
+        let section = self.queue.mean_section.uncapped;
         self.effects.passed_over = self.queue.waiters.choose_front(section, self.env.now);
     }
 

@@ -24,7 +24,7 @@ pub(super) fn poll_in<F: Future>(
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
     let _pushed = task_stack::push(&WITHIN, [(manager, id.clone())]);
-    scope::poll_in_local_flight(manager, id.key.clone(), computation, context)
+    scope::poll_in_local_flight(manager, &id.key, computation, context)
 }
 
 /// Whether the running code is inside this flight, and so would wait for itself.

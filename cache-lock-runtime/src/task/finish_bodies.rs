@@ -53,19 +53,20 @@ use crate::{
 /// # });
 /// ```
 ///
-/// It covers the attribute, [`run`](crate::LockManager::run) and the computation of a single flight.
-/// Readers, leaders, plain guards, groups of `combine` and calls that set `on_drop` behave as without
+/// It covers the attribute, [`run`](crate::LockManager::run), groups of `combine` and the computation of
+/// a single flight. Readers, leaders, plain guards and calls with `on_drop = "cancel"` behave as without
 /// it. So do the tasks that the future spawns.
 ///
-/// A body may continue until its `max_hold`, or without one, for `expire` from the drop. It is then
-/// cut off with a warning, whatever its `on_lost`. A new call outside the running bodies starts only
-/// between a tenth and half of `expire` after the drop, since those may depend on it.
+/// A body may continue until its `max_hold`, or without one, for ten times `expire` from the drop. It is
+/// then cut off with a warning, whatever its `on_lost`. With `max_hold = Duration::MAX`, it has no bound.
+/// Outside the running bodies, a new call starts only if one of them still runs a tenth of `expire` after
+/// the drop, and within the first half of its time, since that body may depend on the call.
 /// [`drain`](crate::LockManager::drain) waits for it like for any other body.
 ///
 /// Put a timeout outside the wrapper, since one inside it still drops the body. Put concurrency limits
 /// and task-locals inside, so that they move to the task too.
 pub fn finish_bodies<F: Future + Send + 'static>(future: F) -> FinishBodies<F> {
-    FinishBodies { future: Some(Box::pin(future)), request: Arc::default(), caller: None }
+    FinishBodies::new(future, Request::default())
 }
 
 /// The future of [`finish_bodies`].
@@ -76,6 +77,12 @@ pub struct FinishBodies<F: Future + Send + 'static> {
     request: Arc<Request>,
     /// Taken during a poll, since the drop may happen anywhere.
     caller: Option<(Handle, CallContext)>,
+}
+
+impl<F: Future + Send + 'static> FinishBodies<F> {
+    pub(crate) fn new(future: F, request: Request) -> Self {
+        Self { future: Some(Box::pin(future)), request: Arc::new(request), caller: None }
+    }
 }
 
 impl<F: Future + Send + 'static> Future for FinishBodies<F> {
@@ -100,9 +107,9 @@ impl<F: Future + Send + 'static> Future for FinishBodies<F> {
 
 impl<F: Future + Send + 'static> Drop for FinishBodies<F> {
     fn drop(&mut self) {
-        if let Some((runtime, caller)) = self.caller.take()
-            && let Some(future) = self.future.take()
+        if let Some(future) = self.future.take()
             && self.request.mark_dropped()
+            && let Some((runtime, caller)) = self.caller.take()
         {
             let rest = Box::pin(async move { drop(future.await) });
             spawn(&runtime, Arc::clone(&self.request), caller, rest);

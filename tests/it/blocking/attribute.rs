@@ -27,7 +27,7 @@ fn is_held(store: &TestStore, key: &'static str) -> bool {
     there.try_acquire(key, &ONCE).expect("a reply").is_none()
 }
 
-#[cache_lock(prefix = "job", key = "{id}", bind = lock, on_lost = "finish")]
+#[cache_lock(prefix = "job", key = "{id}", bind = lock)]
 fn guarded(id: u64, store: &TestStore) -> Result<i64, LockError> {
     assert!(is_held(store, "job:7"));
     lock.extend(Duration::from_secs(3600))?;
@@ -52,7 +52,7 @@ fn plain_function_runs_under_lock(store: TestStore) {
     assert_eq!(locks.scope(|| skipped(7, &called)).expect("no failure"), Some(7));
 }
 
-#[cache_lock(prefix = "job", key = "{id}", timeout = 0, or_else = refused, on_lost = "finish")]
+#[cache_lock(prefix = "job", key = "{id}", timeout = 0, or_else = refused)]
 fn hasty(id: u64, called: &Cell<bool>) -> &'static str {
     called.set(true);
     "done"
@@ -62,7 +62,7 @@ fn refused(error: LockError) -> &'static str {
     if error.is_contended() { "busy" } else { "failed" }
 }
 
-#[cache_lock(prefix = "job", key = "{id}", skip_if_locked, on_lost = "finish")]
+#[cache_lock(prefix = "job", key = "{id}", skip_if_locked)]
 fn skipped(id: u64, called: &Cell<bool>) -> Result<Option<u64>, LockError> {
     called.set(true);
     Ok(Some(id))
@@ -77,7 +77,7 @@ impl Drop for Witness {
     }
 }
 
-#[cache_lock(prefix = "job", with = locks, on_lost = "finish")]
+#[cache_lock(prefix = "job", with = locks)]
 fn owner(
     used: Witness,
     _unused: Witness,
@@ -106,17 +106,17 @@ fn arguments_are_dropped_under_lock(store: TestStore) {
     }
 }
 
-#[cache_lock(prefix = "job", with = locks, release = "background", on_lost = "finish")]
+#[cache_lock(prefix = "job", with = locks, release = "background")]
 fn in_the_background(locks: &LockManager) -> Result<(), LockError> {
     Ok(())
 }
 
-#[cache_lock(prefix = "job", with = locks, retain = "1s", on_lost = "finish")]
+#[cache_lock(prefix = "job", with = locks, retain = "1s")]
 fn retained(locks: &LockManager) -> Result<(), LockError> {
     Ok(())
 }
 
-#[cache_lock(prefix = "job", with = locks, when = *wanted, bind = lock, on_lost = "finish")]
+#[cache_lock(prefix = "job", with = locks, when = *wanted, bind = lock)]
 fn wanted(wanted: &bool, locks: &LockManager) -> Result<bool, LockError> {
     Ok(lock.is_some_and(|lock| !lock.is_lost()))
 }
@@ -140,13 +140,13 @@ fn lock_is_released_as_attribute_specifies(store: TestStore) {
     assert_eq!(store.records(), 0);
 }
 
-#[cache_lock(prefix = "job", expire = "1h", with = locks, on_lost = "finish")]
+#[cache_lock(prefix = "job", expire = "1h", with = locks)]
 fn waits_for_release(locks: &LockManager, proxy: &Proxy) -> Result<(), LockError> {
     proxy.set(Direction::Replies, Fault::Hold);
     Ok(())
 }
 
-#[cache_lock(prefix = "job", expire = "1h", with = locks, release = "background", on_lost = "finish")]
+#[cache_lock(prefix = "job", expire = "1h", with = locks, release = "background")]
 fn leaves_release(locks: &LockManager, proxy: &Proxy) -> Result<(), LockError> {
     proxy.set(Direction::Replies, Fault::Hold);
     Ok(())

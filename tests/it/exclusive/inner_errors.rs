@@ -1,7 +1,7 @@
 //! An error that arises inside a body reports that the body has run in part, since the body may
 //! pass it on.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::{cell::Cell, ops::ControlFlow, time::Duration};
 
 use cache_lock::{
     LockError, LockManager, LockOptions, MemoryStore, SingleFlight, SingleFlightError, cache_lock,
@@ -17,6 +17,7 @@ simulated! {
         contention_has_taken_effect_only_inside_a_body,
         outage_has_taken_effect_only_inside_a_body,
         each_kind_of_body_counts,
+        caller_that_retries_charges_once,
         nested_call_has_taken_effect_except_in_a_term,
         body_inside_a_term_counts,
         failure_of_a_guard_counts_inside_a_body;
@@ -60,12 +61,19 @@ async fn refusals(locks: &LockManager) -> Vec<LockError> {
 async fn assert_effect_only_inside_a_body(locks: &LockManager, is_contended: bool) {
     let outside = refusals(locks).await;
     let other = LockManager::in_memory();
-    let inside = other.run("card", &PATIENT, async |_| refusals(locks).await).await;
+    let body = async |_: &_| {
+        let errors = refusals(locks).await;
+        assert!(errors.iter().all(LockError::is_retryable), "{errors:?}");
+        errors
+    };
+    let inside = other.run("card", &PATIENT, body).await;
 
     for (errors, has_run) in [(outside, false), (inside.expect("it is free"), true)] {
         for (call, error) in errors.iter().enumerate() {
             assert_eq!(error.may_have_taken_effect(), has_run, "call {call}: {error:?}");
-            assert!(error.is_retryable() && error.is_contended() == is_contended, "{error:?}");
+            assert_eq!(error.is_retryable(), !has_run, "call {call}: {error:?}");
+            assert_eq!(error.http_status(), if has_run { 500 } else { 503 });
+            assert_eq!(error.is_contended(), is_contended, "{error:?}");
         }
     }
 }
@@ -108,20 +116,65 @@ async fn each_kind_of_body_counts() {
     let locks = LockManager::in_memory();
     let _held = locks.acquire(KEY, &PATIENT).await.expect("it is free");
 
-    let compute = async || post(&locks).await;
-    let locked = locks.single_flight("card", &SingleFlight::new(), compute).await;
-    let local = locks.single_flight("card", &SingleFlight::new().local(), compute).await;
+    let each_kind = async || {
+        let compute = async || post(&locks).await;
+        let locked = locks.single_flight("card", &SingleFlight::new(), compute).await;
+        let local = locks.single_flight("card", &SingleFlight::new().local(), compute).await;
+        let of_task = locks.clone();
+        let spawned = tokio::spawn(async move { charge(&of_task).await }).await;
+        let reentrant =
+            locks.run("user", &PATIENT.reentrant(true), async |_| compute().await).await;
 
-    for result in [
-        charge(&locks).await,
-        charge_in_task(locks.clone()).await,
-        charge_all(locks.clone(), vec![1]).await.map(drop),
-        locked.map_err(SingleFlightError::into_inner),
-        local.map_err(SingleFlightError::into_inner),
-    ] {
-        let error = result.expect_err("the inner lock is held");
-        assert!(error.is_contended() && error.may_have_taken_effect(), "{error:?}");
+        for result in [
+            charge(&locks).await,
+            charge_in_task(locks.clone()).await,
+            charge_all(locks.clone(), vec![1]).await.map(drop),
+            locked.map_err(SingleFlightError::into_inner),
+            local.map_err(SingleFlightError::into_inner),
+            spawned.expect("no panic"),
+            reentrant.expect("it is free"),
+        ] {
+            let error = result.expect_err("the inner lock is held");
+            assert!(error.is_contended() && error.may_have_taken_effect(), "{error:?}");
+            assert!(!error.is_retryable(), "{error:?}");
+        }
+    };
+
+    // The caller may be a body itself.
+    each_kind().await;
+    locks.run("user", &PATIENT, async |_| each_kind().await).await.expect("it is free");
+    let in_flight = async || Ok::<_, LockError>(each_kind().await);
+    locks.single_flight("page", &SingleFlight::new().local(), in_flight).await.expect("it runs");
+}
+
+async fn retried(call: impl AsyncFn() -> Result<(), LockError>) -> Result<(), LockError> {
+    for _ in 0..2 {
+        match call().await {
+            Err(error) if error.is_retryable() => {}
+            result => return result,
+        }
     }
+    call().await
+}
+
+async fn caller_that_retries_charges_once() {
+    let locks = LockManager::in_memory();
+    let _held = locks.acquire(KEY, &PATIENT).await.expect("it is free");
+    let charges = Cell::new(0);
+    let posts = Cell::new(0);
+
+    let count_post = async || {
+        posts.update(|posts| posts + 1);
+        post(&locks).await
+    };
+    let charge = async |_: &_| {
+        charges.update(|charges| charges + 1);
+        retried(count_post).await
+    };
+
+    let result = retried(async || locks.run("card", &PATIENT, charge).await?).await;
+    assert!(result.is_err_and(|error| error.is_contended()));
+    assert_eq!((charges.get(), posts.get()), (1, 3));
 }
 
 async fn in_term<T>(locks: &LockManager, key: &str, term: impl AsyncFn() -> T) -> T {
@@ -170,7 +223,7 @@ async fn failure_of_a_guard_counts_inside_a_body() {
     });
 
     let error = extended.await.expect("it is free").expect_err("the store is down");
-    assert!(error.is_retryable() && error.may_have_taken_effect(), "{error:?}");
+    assert!(!error.is_retryable() && error.may_have_taken_effect(), "{error:?}");
 }
 
 /// A caller that times out behind a flight gets the last failure of its leader.
@@ -218,5 +271,5 @@ async fn task_that_never_starts_counts_inside_a_body() {
 
     let body = locks.run("card", &PATIENT, async |_| post_all(locks.clone(), vec![1]).await);
     let error = pollster::block_on(body).expect("it is free").expect_err("the task cannot start");
-    assert!(error.is_retryable() && error.may_have_taken_effect(), "{error:?}");
+    assert!(!error.is_retryable() && error.may_have_taken_effect(), "{error:?}");
 }

@@ -177,12 +177,9 @@ async fn delay_ends_before_a_lease_that_cannot_be_renewed(store: TestStore) {
     let here = warm_manager(&store).await;
     let there = warm_manager(&store).await;
 
-    for options in [PATIENT.expire(ms(550)).renew(false), PATIENT.expire(ms(200)).max_hold(ms(550))]
-    {
-        cut_off(here.run("job", &options, hang)).await;
-        assert_within(wait_for(&there, "job").await, ms(480)..=ms(500) + HAND_OFF);
-        assert_eq!(here.stats().lost, 0, "{options:?}");
-    }
+    cut_off(here.run("job", &PATIENT.expire(ms(550)).renew(false), hang)).await;
+    assert_within(wait_for(&there, "job").await, ms(480)..=ms(500) + HAND_OFF);
+    assert_eq!(here.stats().lost, 0);
 }
 
 async fn dropped_reentrant_body_delays_the_release_of_its_caller(store: TestStore) {

@@ -8,7 +8,6 @@ use crate::common::{
     log::Log,
     simulated::{ms, simulated},
     store::guarded,
-    timing::validity,
 };
 
 simulated! {
@@ -39,10 +38,10 @@ async fn max_hold_ends_a_body_without_a_caller() {
     let job = Job::new(LockManager::in_memory(), PATIENT.expire(limit).max_hold(limit));
     drop(job.start(job.call(Kind::Exclusive)).await);
 
-    sleep(validity(limit) - ms(1)).await;
+    sleep(limit - ms(1)).await;
     assert_eq!(Arc::strong_count(&job), 2, "the body still runs");
 
-    sleep(limit - validity(limit) + ms(1)).await;
+    sleep(ms(2)).await;
     assert_eq!(Arc::strong_count(&job), 1, "the body is dropped");
     assert_eq!(job.finished.load(SeqCst), 0);
 }

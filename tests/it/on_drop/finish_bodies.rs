@@ -25,7 +25,7 @@ use crate::common::{
 simulated! {
     [memory, redis]:
         started_body_finishes_and_has_no_delay,
-        reader_leader_and_chosen_on_drop_are_dropped,
+        reader_leader_and_cancel_are_dropped,
         request_that_only_waits_is_dropped_at_once,
         loop_of_calls_ends_with_its_running_bodies,
         running_body_may_make_further_calls,
@@ -33,13 +33,16 @@ simulated! {
         overlapping_long_bodies_end_uncut,
         waiter_that_leads_after_the_drop_keeps_no_flight_waiting,
         caller_of_the_body_sees_its_result,
-        hung_body_is_cut_off_after_its_lease_length,
+        hung_body_is_cut_off_after_ten_leases,
         max_hold_replaces_that_bound,
         body_with_the_most_time_sets_the_bound,
         drain_waits_for_the_body,
         shutdown_cancels_the_body,
         enclosing_lock_is_kept_until_the_body_ends,
         timeout_inside_the_wrapper_still_drops_the_body,
+        timeout_inside_the_wrapper_still_drops_a_group,
+        group_finishes_if_one_of_its_requests_was_dropped,
+        late_call_that_a_long_body_depends_on_starts,
         wrappers_may_be_nested;
 }
 
@@ -84,6 +87,11 @@ impl Shop {
         pending().await
     }
 
+    #[cache_lock(prefix = "job", key = "1", combine = items, options = SHORT)]
+    async fn buy_all(#[lock_shared] self, items: Vec<u8>) -> Result<Vec<u8>, LockError> {
+        self.purchase().await.map(|()| items)
+    }
+
     /// Starts a request, whose client leaves after 50 ms.
     async fn disconnect<F: Future + Send + 'static>(&self, request: impl FnOnce(Self) -> F) {
         let request = self.locks.scope(finish_bodies(request(self.clone())));
@@ -126,6 +134,10 @@ async fn started_body_finishes_and_has_no_delay(store: TestStore) {
     assert_finished("a lock").await;
     shop.disconnect(request!(key = "1", on_lost = "finish")).await;
     assert_finished("on_lost").await;
+    shop.disconnect(request!(key = "1", on_drop = "delay")).await;
+    assert_finished("delay").await;
+    shop.disconnect(async |shop| shop.buy_all(vec![1]).await).await;
+    assert_finished("a group").await;
     shop.disconnect(request!(keys = [1, 2])).await;
     assert_finished("a set").await;
     shop.disconnect(request!(key = "1", permits = 2)).await;
@@ -157,7 +169,7 @@ async fn started_body_finishes_and_has_no_delay(store: TestStore) {
     assert_eq!(dropped_bodies(&log), [""; 0]);
 }
 
-async fn reader_leader_and_chosen_on_drop_are_dropped(store: TestStore) {
+async fn reader_leader_and_cancel_are_dropped(store: TestStore) {
     let shop = Shop::open(&store).await;
     let assert_dropped = async |case| {
         assert_eq!(Arc::strong_count(&shop.writes), 1, "{case}");
@@ -169,8 +181,6 @@ async fn reader_leader_and_chosen_on_drop_are_dropped(store: TestStore) {
     assert_dropped("a reader").await;
     shop.disconnect(request!(key = "1", on_drop = "cancel")).await;
     assert_dropped("cancel").await;
-    shop.disconnect(request!(key = "1", on_drop = "delay")).await;
-    assert_dropped("delay").await;
 
     shop.disconnect(async |shop| {
         let locks = shop.locks.clone();
@@ -262,7 +272,8 @@ async fn overlapping_long_bodies_end_uncut(store: TestStore) {
     })
     .await;
 
-    sleep(ms(1600)).await;
+    // New calls start for five leases.
+    sleep(ms(10_600)).await;
     assert_eq!(Arc::strong_count(&shop.writes), 1);
     assert_eq!(dropped_bodies(&log), [""; 0]);
 }
@@ -321,12 +332,12 @@ async fn caller_of_the_body_sees_its_result(store: TestStore) {
     assert_eq!(shop.take_writes(), ["stock", "order", "log"]);
 }
 
-async fn hung_body_is_cut_off_after_its_lease_length(store: TestStore) {
+async fn hung_body_is_cut_off_after_ten_leases(store: TestStore) {
     let log = Log::record();
     let shop = Shop::open(&store).await;
 
     shop.disconnect(async |shop| shop.hang(PATIENT.expire(2 * SECOND)).await).await;
-    assert_within(shop.wait().await, 3 * SECOND..=3 * SECOND + ms(130));
+    assert_within(shop.wait().await, 21 * SECOND..=21 * SECOND + ms(130));
 
     let warnings = dropped_bodies(&log);
     assert!(matches!(&warnings[..], [one] if one.contains("`max_hold`")), "{warnings:?}");
@@ -336,11 +347,12 @@ async fn hung_body_is_cut_off_after_its_lease_length(store: TestStore) {
 async fn max_hold_replaces_that_bound(store: TestStore) {
     let shop = Shop::open(&store).await;
 
-    for on_lost in [OnLost::Cancel, OnLost::Finish] {
+    // `max_hold` does not cut the second body off, so its lease has ended when the request does.
+    for (on_lost, free) in [(OnLost::Cancel, 6 * SECOND), (OnLost::Finish, 5 * SECOND)] {
         let options = PATIENT.expire(SECOND).max_hold(5 * SECOND).on_lost(on_lost);
         shop.disconnect(async move |shop| shop.hang(options).await).await;
 
-        assert_within(shop.wait().await, ms(4900)..=5 * SECOND + ms(130));
+        assert_within(shop.wait().await, free - ms(100)..=free + ms(130));
         sleep(ms(100)).await;
         assert_eq!(Arc::strong_count(&shop.writes), 1, "{on_lost:?}");
     }
@@ -351,7 +363,7 @@ async fn body_with_the_most_time_sets_the_bound(store: TestStore) {
 
     shop.disconnect(async |shop| {
         let slow = async |_: &_| {
-            sleep(3 * SECOND).await;
+            sleep(13 * SECOND).await;
             shop.write("order");
         };
         let slow = shop.locks.run("job:2", &PATIENT, slow);
@@ -359,7 +371,7 @@ async fn body_with_the_most_time_sets_the_bound(store: TestStore) {
     })
     .await;
 
-    assert_within(shop.wait().await, ms(3950)..=ms(4080));
+    assert_within(shop.wait().await, ms(13_950)..=ms(14_080));
     assert_eq!(shop.take_writes(), ["order"]);
 }
 
@@ -411,6 +423,54 @@ async fn timeout_inside_the_wrapper_still_drops_the_body(store: TestStore) {
 
     assert_within(shop.wait().await, SECOND..=SECOND + ms(130));
     assert!(dropped_bodies(&log)[0].contains("inside any timeout"));
+}
+
+async fn timeout_inside_the_wrapper_still_drops_a_group(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    let inner = shop.clone();
+    let request = async move { timeout(ms(50), inner.buy_all(vec![1])).await.is_err() };
+    assert!(shop.locks.scope(finish_bodies(request)).await);
+
+    assert_within(shop.wait().await, SECOND..=SECOND + ms(130));
+    assert_eq!(shop.take_writes(), ["stock"]);
+}
+
+/// The last caller to leave is outside any request.
+async fn group_finishes_if_one_of_its_requests_was_dropped(store: TestStore) {
+    let shop = Shop::open(&store).await;
+    let holder = shop.locks.lock("job:1").await.expect("it is free");
+
+    let outside = timeout(ms(70), shop.locks.scope(shop.clone().buy_all(vec![1])));
+    let inside = shop.disconnect(async |shop| shop.buy_all(vec![2]).await);
+    let (outside, (), _) = tokio::join!(biased; outside, inside, holder.release());
+    assert!(outside.is_err());
+
+    assert_within(shop.wait().await, Duration::ZERO..=ms(60));
+    assert_eq!(shop.take_writes(), ["stock", "order"]);
+}
+
+/// As in `body_that_depends_on_a_new_call_finishes`, but the call comes after four leases.
+async fn late_call_that_a_long_body_depends_on_starts(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        let buy = async |item: u32| {
+            let body = async |_: &_| {
+                sleep(8 * SECOND + SECOND * item).await;
+                shop.write("order");
+            };
+            shop.locks.run(format!("job:{item}"), &SHORT, body).await
+        };
+        let mut purchases = stream::iter(0..2).map(buy).buffer_unordered(2);
+        while purchases.next().await.is_some() {
+            let _ = shop.locks.run("mail", &SHORT, async |_| ()).await;
+        }
+    })
+    .await;
+
+    sleep(10 * SECOND).await;
+    assert_eq!(shop.take_writes(), ["order", "order"]);
 }
 
 async fn wrappers_may_be_nested(store: TestStore) {

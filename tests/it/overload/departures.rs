@@ -5,14 +5,14 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{LockManager, LockOptions, OnDrop, finish_bodies};
+use cache_lock::{LockError, LockManager, LockOptions, OnDrop, cache_lock, finish_bodies};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 
 use crate::common::{
-    simulated::{ms, simulated},
+    simulated::{ms, simulate_for, simulated},
     store::{PATIENT, TestStore},
     timing::{SECOND, warm_manager},
 };
@@ -22,6 +22,7 @@ simulated! {
         overload_keeps_the_capacity,
         deadline_that_equals_the_timeout_keeps_the_capacity,
         mixed_deadlines_keep_the_capacity,
+        permits_keep_the_capacity,
         key_recovers_from_a_slow_section,
         impatient_client_starves_no_other;
     [memory]:
@@ -35,47 +36,74 @@ simulated! {
 
 const BODY: Duration = ms(20);
 const WARM_UP: Duration = ms(6000);
-const MEASURED: Duration = ms(6000);
 
 #[derive(Clone, Copy)]
 struct Clients {
     /// The rate of calls, as a share of the key's capacity.
     load: f64,
+    body: Duration,
     /// They are used in turn.
     deadlines: &'static [Duration],
     tries: usize,
     options: LockOptions,
     has_wrapper: bool,
+    has_permits: bool,
+    /// The pauses between calls are exponential instead of equal.
+    is_random: bool,
+    /// How many more calls arrive at the start.
+    burst: usize,
+    measured: Duration,
 }
 
-const CLIENTS: Clients =
-    Clients { load: 2.0, deadlines: &[SECOND], tries: 1, options: PATIENT, has_wrapper: false };
+const CLIENTS: Clients = Clients {
+    load: 2.0,
+    body: BODY,
+    deadlines: &[SECOND],
+    tries: 1,
+    options: PATIENT,
+    has_wrapper: false,
+    has_permits: false,
+    is_random: false,
+    burst: 0,
+    measured: ms(6000),
+};
 
 impl Clients {
     /// The share of the capacity, or below it of the calls, that is served in time.
     async fn served(self, managers: &[LockManager]) -> f64 {
+        let service = if self.has_permits { self.body / 5 } else { self.body };
         let start = Instant::now();
         let mut clients = JoinSet::new();
 
         let mut deadlines = self.deadlines.iter().cycle();
-        while start.elapsed() < WARM_UP + MEASURED {
+        let mut pauses = 0.0;
+        while start.elapsed() < WARM_UP + self.measured {
             let locks = managers[fastrand::usize(..managers.len())].clone();
             let deadline = *deadlines.next().expect("there is one");
             clients.spawn(async move { self.call(locks, deadline).await.then(|| start.elapsed()) });
 
-            tokio::time::sleep_until(start + BODY.mul_f64(clients.len() as f64 / self.load)).await;
+            if clients.len() > self.burst {
+                pauses += if self.is_random { -(1.0 - fastrand::f64()).ln() } else { 1.0 };
+                tokio::time::sleep_until(start + service.mul_f64(pauses / self.load)).await;
+            }
         }
 
         let ends = clients.join_all().await.into_iter().flatten();
-        let served = ends.filter(|end| (WARM_UP..WARM_UP + MEASURED).contains(end)).count();
-        served as f64 * BODY.div_duration_f64(MEASURED) / self.load.min(1.0)
+        let served = ends.filter(|end| (WARM_UP..WARM_UP + self.measured).contains(end)).count();
+        served as f64 * service.div_duration_f64(self.measured) / self.load.min(1.0)
     }
 
     async fn call(self, locks: LockManager, deadline: Duration) -> bool {
         for _ in 0..self.tries {
             let locks = locks.clone();
-            let call =
-                async move { locks.run("hot", &self.options, async |_| sleep(BODY).await).await };
+            let call = async move {
+                match self.has_permits {
+                    true => self.with_permit(locks).await,
+                    false => {
+                        locks.run("hot", &self.options, async |_| sleep(self.body).await).await
+                    }
+                }
+            };
 
             let outcome = match self.has_wrapper {
                 true => timeout(deadline, finish_bodies(call)).await,
@@ -86,6 +114,12 @@ impl Clients {
             }
         }
         false
+    }
+
+    #[cache_lock(prefix = "hot", permits = 5, with = locks, options = self.options)]
+    async fn with_permit(&self, locks: LockManager) -> Result<(), LockError> {
+        sleep(self.body).await;
+        Ok(())
     }
 }
 
@@ -105,6 +139,38 @@ async fn four_managers_keep_the_capacity(store: TestStore) {
     for load in [1.2, 2.0] {
         let served = Clients { load, ..CLIENTS }.served(&managers).await;
         assert!(served >= 0.85, "{served} at a load of {load}");
+    }
+}
+
+/// Clients that arrive at random, and are measured for long enough to even that out.
+const AT_RANDOM: Clients = Clients { is_random: true, measured: ms(600_000), ..CLIENTS };
+
+fn assert_served(clients: Clients, goal: f64) {
+    let test = async {
+        let served = clients.served(&[LockManager::in_memory()]).await;
+        assert!(served >= goal, "{served} instead of {goal}");
+    };
+    simulate_for(2 * clients.measured, Box::pin(test));
+}
+
+#[test]
+fn long_bodies_keep_the_capacity() {
+    let clients = Clients { load: 1.5, body: ms(400), ..AT_RANDOM };
+    assert_served(clients, 0.65);
+    assert_served(Clients { has_wrapper: true, ..clients }, 0.75);
+}
+
+#[test]
+fn permits_recover_from_a_burst() {
+    let permits = Clients { body: ms(200), has_permits: true, has_wrapper: true, ..AT_RANDOM };
+    assert_served(Clients { load: 0.7, tries: 2, burst: 200, ..permits }, 0.9);
+}
+
+async fn permits_keep_the_capacity(store: TestStore) {
+    for has_wrapper in [false, true] {
+        let clients = Clients { body: ms(200), has_permits: true, has_wrapper, ..CLIENTS };
+        let served = clients.served(&[warm_manager(&store).await]).await;
+        assert!(served >= 0.85, "{served}, wrapper: {has_wrapper}");
     }
 }
 
@@ -131,15 +197,20 @@ async fn mixed_deadlines_keep_the_capacity(store: TestStore) {
 async fn order_returns_if_all_callers_can_be_served(store: TestStore) {
     let locks = warm_manager(&store).await;
 
-    for (workers, deadline) in [(4, ms(100)), (45, SECOND)] {
+    let exclusive = |body| Clients { body, options: PATIENT.on_drop(OnDrop::Cancel), ..CLIENTS };
+    let permits = Clients { has_permits: true, ..exclusive(ms(220)) };
+
+    for (workers, clients, deadline) in [
+        (4, exclusive(BODY), ms(100)),
+        (45, exclusive(BODY), SECOND),
+        (2, exclusive(ms(400)), SECOND),
+        (20, permits, SECOND),
+    ] {
         let start = Instant::now();
         let work = async || {
             let mut last_failure = Duration::ZERO;
             while start.elapsed() < 60 * SECOND {
-                if !(Clients { options: PATIENT.on_drop(OnDrop::Cancel), ..CLIENTS })
-                    .call(locks.clone(), deadline)
-                    .await
-                {
+                if !clients.call(locks.clone(), deadline).await {
                     last_failure = start.elapsed();
                 }
             }
@@ -221,7 +292,7 @@ async fn fair_waiters_keep_their_order(store: TestStore) {
     assert_eq!(order(&store, PATIENT.fair(true), 2, ms(0)).await, [1500, 950, 300]);
 }
 
-/// A permit has no lock delay, so one drop does not cause the next.
+/// A permit has no lock delay, so only the drops in a body count.
 async fn waiters_for_a_permit_keep_their_order(store: TestStore) {
     let locks = warm_manager(&store).await;
     let permit = async || locks.acquire_permit("hot", 1, &PATIENT).await.expect("it is released");

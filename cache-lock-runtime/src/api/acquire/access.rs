@@ -4,9 +4,9 @@ use crate::{
     api::{
         body,
         guards::{Guards, sections},
+        section::Section,
     },
     types::{
-        ending::Stage,
         error::LockError,
         kind::{Lane, MAX_PERMITS},
         options::Role,
@@ -60,8 +60,8 @@ impl Access {
 
         // From here on, `hold_at_least` applies to a plain guard. If it applied earlier, a refused or
         // dropped call would keep the lock for a job that has not run.
-        for section in sections(guards) {
-            section.enter(Stage::Completed);
+        if self.role == Role::Guard {
+            sections(guards).for_each(Section::complete);
         }
         Ok(())
     }

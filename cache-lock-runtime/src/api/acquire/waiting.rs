@@ -136,6 +136,8 @@ impl<'a> AcquireCall<'a> {
                 // A lease stays valid here until a renewal finds that another process has its lock.
                 let is_elsewhere = cause == Contention::Holder && holder.is_some();
 
+                let body = scope::innermost();
+
                 log::debug!(%key, ?waited, "lock contended");
                 Err(LockError::Contended {
                     key: key.clone(),
@@ -145,7 +147,8 @@ impl<'a> AcquireCall<'a> {
                     holder,
                     label,
                     cause,
-                    is_inner: scope::is_in_body(),
+                    is_inner: body.is_some(),
+                    body,
                 })
             }
             Err(Refusal::Backend(error)) => {

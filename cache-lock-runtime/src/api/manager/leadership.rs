@@ -99,7 +99,7 @@ impl LockManager {
                 Ok(ControlFlow::Break(value)) => return Ok(value),
                 Ok(ControlFlow::Continue(())) => {}
                 Err(error)
-                    if (error.is_lost() || error.is_retryable()) && !self.core.is_closed() =>
+                    if (error.is_lost() || error.is_temporary()) && !self.core.is_closed() =>
                 {
                     log::debug!(%key, %error, "no longer the leader");
                     let pause = LONGEST_PAUSE_AFTER_LOSS.mul_f64(fastrand::f64());

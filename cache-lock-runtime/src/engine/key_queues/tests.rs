@@ -23,7 +23,7 @@ fn waiter() -> Waiter {
 fn queues() -> Arc<KeyQueues> {
     let store = MemoryStore::new().into_backend();
     let tokens = Arc::new(TokenSource::local());
-    let counts = Arc::new(Counts::new(Arc::default(), &Default::default()));
+    let counts = Arc::new(Counts::new(&Default::default()));
     let attempt = Duration::from_secs(1);
     Arc::new(KeyQueues::new(1, &store, Arc::new(Driver::new()), tokens, counts, attempt))
 }

@@ -69,7 +69,7 @@ impl Machine<'_> {
         cohort
     }
 
-    /// Records the length of a section that has just ended, for `Cohort::match_rivals`.
+    /// Records the length of a section that has just ended.
     pub(super) fn note_section(&mut self, lease: &Lease, requested_at: Instant) {
         // The first lease of a tenure counts from its request, but its section begins with the
         // reply. Otherwise a short section would seem long on a distant server.

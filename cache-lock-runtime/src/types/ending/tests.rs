@@ -1,9 +1,15 @@
 //! The rules as a table. The lock is acquired at 0 ms, and its section ends at 100 ms.
 
+use std::time::Duration;
+
 use super::{
     Disposal::{Delay, Keep, Release},
     Stage::{Cancelled, Completed, Dropped, Ticket, Unstarted},
     *,
+};
+use crate::types::{
+    kind::Lane,
+    options::{OnDrop, OnLost, Role},
 };
 
 const FLIGHT: Role = Role::Flight { is_repeatable: false };
@@ -53,11 +59,7 @@ fn stage_and_options_decide_what_becomes_of_the_lock() {
     ];
 
     for (stage, settings, expected) in table {
-        assert_eq!(
-            decide(stage, &settings, usual_times()).lock,
-            expected,
-            "{stage:?}, {settings:?}"
-        );
+        assert_eq!(decide(stage, &settings, usual_times()), expected, "{stage:?}, {settings:?}");
     }
 }
 
@@ -76,7 +78,7 @@ fn delay_counts_from_the_last_cut_off_and_ends_with_the_lease() {
     ];
 
     for (stage, settings, times, expected) in table {
-        assert_eq!(decide(stage, &settings, times).lock, expected, "{stage:?}, {times:?}");
+        assert_eq!(decide(stage, &settings, times), expected, "{stage:?}, {times:?}");
     }
 }
 
@@ -94,7 +96,7 @@ fn role_and_on_lost_decide_whether_a_loss_is_reported() {
     ];
 
     for (role, on_lost, expected) in table {
-        let verdict = decide(Completed, &Settings { on_lost, ..of(role) }, usual_times());
-        assert_eq!(verdict.reports_loss, expected, "{role:?}, {on_lost:?}");
+        let policy = Settings { on_lost, ..of(role) }.policy();
+        assert_eq!(policy.reports_loss, expected, "{role:?}, {on_lost:?}");
     }
 }

@@ -53,7 +53,7 @@ fn exactly_one_of_release_and_loss_ends_a_lease() {
 fn shutdown_does_not_revive_a_lease() {
     loom::model(|| {
         let state = Arc::new(AtomicState::new(DEADLINE));
-        let shutdown = spawn(&state, AtomicState::notify_shutdown);
+        let shutdown = spawn(&state, |state| state.notify(State::ShuttingDown));
         let loss = spawn(&state, |state| state.lose(LostReason::Expired));
         let is_released = state.release(EARLY);
         assert!(!state.get().is_active());
@@ -70,7 +70,7 @@ fn holder_sees_one_reason_for_a_loss() {
     loom::model(|| {
         let state = Arc::new(AtomicState::new(DEADLINE));
         let loss = spawn(&state, |state| state.lose(LostReason::Gone));
-        state.notify_shutdown();
+        state.notify(State::ShuttingDown);
         let first = state.get().lost_reason();
         loss.join().expect("no panic");
 
@@ -95,7 +95,7 @@ fn shutdown_does_not_release_the_lock_under_a_running_body() {
         });
 
         // As `Core::release_stopped` does, after which the next holder runs.
-        state.notify_shutdown();
+        state.notify(State::ShuttingDown);
         if !state.is_busy() && state.release(EARLY) {
             resource.with_mut(drop);
         }
@@ -108,7 +108,7 @@ fn shutdown_does_not_release_the_lock_under_a_running_body() {
 fn transition_keeps_a_running_body_marked() {
     loom::model(|| {
         let state = Arc::new(AtomicState::new(DEADLINE));
-        let shutdown = spawn(&state, AtomicState::notify_shutdown);
+        let shutdown = spawn(&state, |state| state.notify(State::ShuttingDown));
         let busy = state.busy();
         shutdown.join().expect("no panic");
         assert!(state.is_busy());
@@ -169,7 +169,7 @@ fn renewal_continues_during_a_shutdown_unless_the_lease_was_seen_expired() {
         let renewal = spawn(&state, renew);
 
         let _busy = state.busy();
-        state.notify_shutdown();
+        state.notify(State::ShuttingDown);
         let seen = state_at(&state, DEADLINE);
 
         let is_renewed = renewal.join().expect("no panic");

@@ -4,6 +4,7 @@
 //! Held --release-------> Released
 //!  | +---lose or expire-> Lost(reason)
 //!  +-----a shutdown----> ShuttingDown --release, lose or expire--> Lost(ShutDown)
+//!  +-----`max_hold`----> Overdue -------release, lose or expire--> Lost(MaxHold)
 //! ```
 //!
 //! The holder, the renewer, other callers and a shutdown use a lease from different threads, and
@@ -28,6 +29,8 @@ pub(crate) enum State {
     /// The manager shuts down. The holder sees the lease as lost, but the lock is held and renewed
     /// until the holder lets go.
     ShuttingDown,
+    /// The same after `max_hold`, for at most the lock delay.
+    Overdue,
     Lost(LostReason),
     Released,
 }
@@ -35,7 +38,7 @@ pub(crate) enum State {
 impl State {
     /// Whether the lock is still ours, provided that the deadline has not passed.
     pub(crate) fn is_active(self) -> bool {
-        matches!(self, Self::Held | Self::ShuttingDown)
+        matches!(self, Self::Held | Self::ShuttingDown | Self::Overdue)
     }
 
     /// The loss that the holder sees.
@@ -43,15 +46,17 @@ impl State {
         match self {
             Self::Held | Self::Released => None,
             Self::ShuttingDown => Some(LostReason::ShutDown),
+            Self::Overdue => Some(LostReason::MaxHold),
             Self::Lost(reason) => Some(reason),
         }
     }
 }
 
 /// A state is stored as its index. A lease is lost for no other reason than these.
-const STATES: [State; 7] = [
+const STATES: [State; 8] = [
     State::Held,
     State::ShuttingDown,
+    State::Overdue,
     State::Released,
     State::Lost(LostReason::Expired),
     State::Lost(LostReason::Gone),
@@ -163,10 +168,10 @@ impl AtomicState {
         self.update(|bits| ended(bits, State::Lost(reason))).is_ok()
     }
 
-    /// Returns false unless the lease was held.
-    pub(crate) fn notify_shutdown(&self) -> bool {
+    /// Enters an active state in which the holder sees a loss. Returns false unless the lease was held.
+    pub(crate) fn notify(&self, state: State) -> bool {
         let is_held = |bits| decode(bits) == State::Held;
-        self.update(|bits| is_held(bits).then(|| with_state(bits, State::ShuttingDown))).is_ok()
+        self.update(|bits| is_held(bits).then(|| with_state(bits, state))).is_ok()
     }
 
     /// A body must call this before it checks the state.
@@ -210,6 +215,7 @@ fn ended(bits: u64, end: State) -> Option<u64> {
         State::Held => Some(with_state(bits, end)),
         // The holder has already seen this reason.
         State::ShuttingDown => Some(with_state(bits, State::Lost(LostReason::ShutDown))),
+        State::Overdue => Some(with_state(bits, State::Lost(LostReason::MaxHold))),
         State::Lost(_) | State::Released => None,
     }
 }

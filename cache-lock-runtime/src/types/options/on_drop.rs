@@ -1,7 +1,7 @@
 //! When the lock of a body that was cut off is released.
 
-/// When the lock is released if a body is cut off, because its call is dropped or the manager shuts
-/// down.
+/// When the lock is released if a body is cut off, because its call is dropped, it reaches
+/// `max_hold`, or the manager shuts down.
 ///
 /// The body is dropped at once in either case. To let it complete, use
 /// [`finish_bodies`](crate::finish_bodies), or the attribute's `on_drop = "finish"`.
@@ -15,6 +15,6 @@ pub enum OnDrop {
     #[default]
     Delay,
     /// The lock is released at once. Use it for a body that writes nothing, or whose only effect is
-    /// one fenced write.
+    /// one fenced write. [`finish_bodies`](crate::finish_bodies) does not cover such a body.
     Cancel,
 }

@@ -53,7 +53,7 @@ pub(crate) enum Role {
     Guard,
     /// A body under the attribute or `run`.
     Body,
-    /// The body of a blocking `run`.
+    /// The body of a plain `fn` or a blocking `run`.
     BlockingBody,
     /// A leader's term, which is meant to last.
     Term,
@@ -71,7 +71,7 @@ impl Role {
 }
 
 impl Settings {
-    /// Whether neither a loss nor a shutdown cancels the body.
+    /// Whether no loss, `max_hold` or shutdown cancels the body.
     pub(crate) fn runs_to_end(&self) -> bool {
         self.on_lost == OnLost::Finish || self.role == Role::BlockingBody
     }

@@ -59,30 +59,21 @@ enum Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let again = [(RETRY_AFTER, "1")];
+        let Self::Lock(error) = self else {
+            return (StatusCode::CONFLICT, "the room is taken\n").into_response();
+        };
 
-        match self {
-            Self::Taken => (StatusCode::CONFLICT, "the room is taken\n").into_response(),
-            Self::Lock(error) if error.is_contended() => {
-                (StatusCode::CONFLICT, again, "another customer is reserving this room\n")
-                    .into_response()
+        // The error names servers, so the client must not see it.
+        eprintln!("{error}");
+
+        match StatusCode::from_u16(error.http_status()) {
+            Ok(status @ StatusCode::SERVICE_UNAVAILABLE) => {
+                (status, [(RETRY_AFTER, "1")], "nothing is reserved; try again\n").into_response()
             }
-            // The body has started, and may have written.
-            Self::Lock(error) if error.may_have_taken_effect() => {
-                eprintln!("{error}");
+            Ok(status @ StatusCode::BAD_REQUEST) => status.into_response(),
+            _ => {
                 let text = "you may have the room; repeat the request to be sure\n";
                 (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
-            }
-            // The body has not started. The error names servers, so the client must not see it.
-            Self::Lock(error) => {
-                eprintln!("{error}");
-                if error.is_retryable() || matches!(error, LockError::ShutDown) {
-                    let text = "reservations are unavailable\n";
-                    (StatusCode::SERVICE_UNAVAILABLE, again, text).into_response()
-                } else {
-                    (StatusCode::INTERNAL_SERVER_ERROR, "the reservation has failed\n")
-                        .into_response()
-                }
             }
         }
     }
@@ -160,14 +151,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_room_is_a_temporary_conflict() {
+    async fn a_busy_room_invites_a_retry() {
         let locks = LockManager::in_memory();
         let router = router(locks.clone());
         let room = LockKey::new("room").part(42);
         let _held = locks.acquire(room, &LockOptions::new()).await.expect("it is free");
 
         let response = post(&router, "/rooms/42/ann").await;
-        assert_eq!(response.status(), StatusCode::CONFLICT);
+        assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert!(response.headers().contains_key(RETRY_AFTER));
         assert_eq!(post(&router, "/rooms/43/ann").await.status(), StatusCode::OK);
     }

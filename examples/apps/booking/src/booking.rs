@@ -352,13 +352,15 @@ impl BookingError {
     /// The API error for a request that attempted `write`.
     fn response(self, write: Write) -> ApiError {
         match self {
-            // `may_have_taken_effect` is true for a refusal of the slot's lock, since the user's lock
-            // encloses it. But nothing is booked before both are held.
+            // A refusal of the slot's lock is not retryable, since the user's lock encloses it. But
+            // nothing is booked before both are held, so this does not use `http_status`.
             Self::Lock(error) if error.is_contended() => ApiError::Locked,
             // The section may already have sent its write to the database.
             Self::Lock(error) if error.is_lost() => ApiError::OutcomeOpen(write),
             Self::Lock(LockError::ShutDown) => ApiError::Unavailable,
-            Self::Lock(error) if error.is_retryable() => ApiError::Unavailable,
+            Self::Lock(LockError::Backend { source, .. }) if source.is_transient() => {
+                ApiError::Unavailable
+            }
             Self::Lock(error) => {
                 tracing::error!(error = ?error.to_string(), "a lock has failed, and a retry cannot help");
                 ApiError::Internal

@@ -27,16 +27,10 @@ impl IntoResponse for Error {
         // The text may name servers, so it goes to the log and not to the client.
         eprintln!("a request has failed: {self}");
 
-        let status = match self {
-            Self::Lock(error) if error.may_have_taken_effect() => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Lock(error) if error.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Lock(LockError::ShutDown) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Lock(LockError::InvalidKey { .. } | LockError::InvalidSet { .. }) => {
-                StatusCode::BAD_REQUEST
-            }
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        status.into_response()
+        let status = if let Self::Lock(error) = self { error.http_status() } else { 500 };
+        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let is_retryable = status == StatusCode::SERVICE_UNAVAILABLE;
+        (status, is_retryable.then_some([("retry-after", "1")]), ()).into_response()
     }
 }
 

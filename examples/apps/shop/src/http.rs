@@ -7,7 +7,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cache_lock::LockError;
 use serde::Deserialize;
 
 use crate::health;
@@ -60,13 +59,7 @@ async fn order(
         Err(error) => {
             tracing::warn!(%error, "an order failed");
             match error {
-                Error::Lock(LockError::ShutDown) => unavailable(),
-                Error::Lock(error) if !error.may_have_taken_effect() => {
-                    match error.is_retryable() {
-                        true => unavailable(),
-                        false => respond(StatusCode::INTERNAL_SERVER_ERROR, "not processed"),
-                    }
-                }
+                Error::Lock(error) if error.http_status() == 503 => unavailable(),
                 _ => respond(StatusCode::INTERNAL_SERVER_ERROR, "unknown; retry with the same ID"),
             }
         }

@@ -1,22 +1,37 @@
 //! `max_hold`, the limit on renewals.
 
-use std::time::Duration;
+use std::{
+    cell::Cell,
+    future::pending,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
-use cache_lock::{LockGuard, LostReason};
+use cache_lock::{LockGuard, LockManager, LockOptions, LostReason, OnLost};
+use futures_util::FutureExt as _;
 use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::common::{
     leases::{EXPIRE, RENEWED, extensions},
     proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, loss},
-    timing::{assert_within, pttl_of, validity, warm_manager, warm_up},
+    timing::{SECOND, assert_within, first_script_call, pttl_of, validity, warm_manager, warm_up},
 };
 
 simulated! {
     each_store:
         hold_ends_at_its_bound,
+        write_that_is_on_its_way_is_not_lost,
+        hung_job_keeps_only_the_delay,
+        parked_body_frees_its_key_after_the_delay,
+        drop_just_before_the_bound_has_the_whole_delay,
+        lease_without_renewal_has_no_delay,
         bound_of_one_lease_is_one_lease;
     alone:
         record_ends_at_bound,
@@ -44,11 +59,93 @@ async fn hold_ends_at_its_bound(store: TestStore) {
     let start = Instant::now();
     let error = here.run("job", &RENEWED.max_hold(max_hold), body).await;
     let error = error.expect_err("the body has no end");
-    assert_within(start.elapsed(), validity(max_hold)..=max_hold);
+    // The call also waits for the request that begins the lock delay.
+    assert_within(start.elapsed(), max_hold..=max_hold + first_script_call(&store));
     assert_eq!(loss(&error), Some(LostReason::MaxHold));
     assert!(renewed, "until then it was renewed");
 
     drop(there.acquire("job", &PATIENT).await.expect("it is free"));
+}
+
+/// Each write arrives after 300 ms, even if its body has been dropped.
+async fn write_that_is_on_its_way_is_not_lost(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
+    let counter = Arc::new(AtomicU32::new(0));
+    let sent = Cell::new(0);
+
+    let increment = async || {
+        let counter = Arc::clone(&counter);
+        let value = counter.load(SeqCst) + 1;
+        sent.update(|sent| sent + 1);
+
+        let write = sleep(ms(300)).map(move |()| counter.store(value, SeqCst));
+        tokio::spawn(write).await.expect("no panic");
+    };
+    let endless = async |_: &_| loop {
+        increment().await
+    };
+
+    let options = PATIENT.expire(SECOND).max_hold(SECOND);
+    let next = sleep(ms(100)).then(|()| there.run("job", &PATIENT, async |_| increment().await));
+    let (first, next) = tokio::join!(biased; here.run("job", &options, endless), next);
+
+    assert_eq!(loss(&first.expect_err("it has no end")), Some(LostReason::MaxHold));
+    next.expect("it gets the lock");
+    assert_eq!(counter.load(SeqCst), sent.get());
+}
+
+const BOUNDED: LockOptions = PATIENT.expire(SECOND).max_hold(ms(2000));
+
+async fn assert_free_after(locks: &LockManager, time: Duration) {
+    let waited = locks.acquire("job", &PATIENT).await.expect("it is released").waited();
+    assert_within(waited, time.saturating_sub(ms(20))..=time + ms(160));
+}
+
+async fn hung_job_keeps_only_the_delay(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    let options = BOUNDED.hold_at_least(30 * SECOND);
+    locks.run("job", &options, async |_| pending::<()>().await).await.expect_err("it hangs");
+    assert_eq!(locks.stats().lost, 1);
+
+    assert_free_after(&locks, SECOND).await;
+}
+
+async fn parked_body_frees_its_key_after_the_delay(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    let mut call = pin!(locks.run("job", &BOUNDED, async |_| pending::<()>().await));
+    assert!(timeout(ms(100), &mut call).await.is_err());
+
+    sleep(ms(1950)).await;
+    assert_eq!(locks.stats().lost, 1, "the loss counts at `max_hold`");
+    assert_free_after(&locks, ms(950)).await;
+    assert_eq!(loss(&call.await.expect_err("it is lost")), Some(LostReason::MaxHold));
+}
+
+async fn drop_just_before_the_bound_has_the_whole_delay(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    for on_lost in [OnLost::Cancel, OnLost::Finish] {
+        let options = BOUNDED.on_lost(on_lost);
+        let call = locks.run("job", &options, async |_| pending::<()>().await);
+        assert!(timeout(ms(1900), call).await.is_err());
+
+        assert_free_after(&locks, SECOND).await;
+    }
+}
+
+async fn lease_without_renewal_has_no_delay(store: TestStore) {
+    let locks = warm_manager(&store).await;
+
+    let body = async |lock: &LockGuard| {
+        lock.extend(ms(1990)).await.expect("it is within `max_hold`");
+        pending::<()>().await
+    };
+    locks.run("job", &BOUNDED.renew(false), body).await.expect_err("it hangs");
+
+    assert_free_after(&locks, Duration::ZERO).await;
 }
 
 async fn bound_of_one_lease_is_one_lease(store: TestStore) {

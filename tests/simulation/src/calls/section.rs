@@ -1,6 +1,6 @@
 //! Runs a critical section, and records how long its lease was valid.
 
-use cache_lock::{FencingToken, LockGuard, LostReason, SharedGuard, UnfencedGuard};
+use cache_lock::{FencingToken, LockGuard, LostReason, OnLost, SharedGuard, UnfencedGuard};
 use futures_util::FutureExt as _;
 
 use super::Caller;
@@ -42,14 +42,12 @@ impl Lease<'_> {
         Some(remaining.as_millis() as Millis)
     }
 
-    /// A shutdown reports a loss to the holder, but the manager still has the lock.
-    fn is_shut_down(self) -> bool {
-        let reason = match self {
+    fn lost_reason(self) -> Option<LostReason> {
+        match self {
             Self::Fenced(guard) => guard.lost().now_or_never(),
             Self::Unfenced(guard) => guard.lost().now_or_never(),
             Self::Shared(_) | Self::Hidden(_) => None,
-        };
-        reason == Some(LostReason::ShutDown)
+        }
     }
 }
 
@@ -138,7 +136,13 @@ impl Drop for Running<'_> {
             Some(lease) => self.valid_until = now() + lease,
             None => self.look(),
         }
-        let has_lock = self.lost_at.is_none() || self.lease.is_shut_down();
+
+        // A shutdown and `max_hold` report a loss to the holder, but the manager still has the lock.
+        let has_lock = match self.lease.lost_reason() {
+            Some(LostReason::ShutDown) => true,
+            Some(LostReason::MaxHold) => self.caller.on_lost() == OnLost::Cancel,
+            _ => self.lost_at.is_none(),
+        };
 
         trace::event(format_args!("call {} leaves {:?}", self.caller.id, self.key));
         history::record(|history| {

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::process::{OPTIONS, Process};
-use super::workloads::{Clients, Dropped, ms};
+use super::workloads::{Clients, Form, PERMITS, ms};
 
 const DEADLINE: Duration = ms(1000);
 const BURST_AT: Duration = ms(2000);
@@ -42,10 +42,14 @@ impl Process {
         for _ in 0..clients.tries {
             let process = Arc::clone(&self);
             let call = self.locks.scope(async move {
-                match clients.on_drop {
-                    Dropped::Delay => delayed(&process).await,
-                    Dropped::Finish => finished(process).await,
-                    Dropped::Wrapped => finish_bodies(async move { delayed(&process).await }).await,
+                match clients.form {
+                    Form::Delay => delayed(&process).await,
+                    Form::Finish => finished(process).await,
+                    Form::Wrapped => finish_bodies(async move { delayed(&process).await }).await,
+                    Form::WrappedPermit => {
+                        finish_bodies(async move { permitted(&process).await }).await
+                    }
+                    Form::Bounded => bounded(&process).await,
                 }
             });
 
@@ -65,6 +69,18 @@ async fn delayed(process: &Process) -> Result<(), LockError> {
 
 #[cache_lock(prefix = "a", options = OPTIONS, on_drop = "finish")]
 async fn finished(process: Arc<Process>) -> Result<(), LockError> {
+    process.section().await;
+    Ok(())
+}
+
+#[cache_lock(prefix = "a", options = OPTIONS, permits = PERMITS)]
+async fn permitted(process: &Process) -> Result<(), LockError> {
+    process.section().await;
+    Ok(())
+}
+
+#[cache_lock(prefix = "a", max_hold = "200ms")]
+async fn bounded(process: &Process) -> Result<(), LockError> {
     process.section().await;
     Ok(())
 }

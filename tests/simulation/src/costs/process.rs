@@ -123,6 +123,7 @@ impl Process {
         match self.long_body {
             Some(LongBody::Half(time)) if fastrand::bool() => time,
             Some(LongBody::OnePercent(time)) if fastrand::u8(..100) == 0 => time,
+            Some(LongBody::FivePercent(time)) if fastrand::u8(..20) == 0 => time,
             Some(LongBody::Once(time, slow))
                 if number == slow && self.tally().take_slow_section() =>
             {

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::process::{EXPIRE, Process};
 use super::tally::Tally;
-use super::workloads::{Call, WORKLOADS, Workload, ms};
+use super::workloads::{Call, Clients, Form, PERMITS, WORKLOADS, Workload, ms};
 
 const BEFORE_FAULT: Duration = ms(1000);
 const OUTAGE: Duration = ms(2000);
@@ -163,6 +163,12 @@ impl Row {
     /// The inverse of the key's capacity. A body of 20 ms is a turn, so with several managers, a release
     /// and a claim follow each section.
     fn time_per_call(&self) -> Duration {
+        if let [(Call::Clients(Clients { form: Form::WrappedPermit, .. }), _)] =
+            self.workload.managers
+        {
+            return self.workload.body / PERMITS as u32;
+        }
+
         let has_hand_offs = self.workload.managers.len() > 1;
         self.workload.body + if has_hand_offs { 2 * self.round_trip } else { Duration::ZERO }
     }

@@ -20,6 +20,7 @@ pub(super) struct Workload {
 pub(super) enum LongBody {
     Half(Duration),
     OnePercent(Duration),
+    FivePercent(Duration),
     /// The section with this number, by which all managers have had several turns.
     Once(Duration, u64),
 }
@@ -56,7 +57,7 @@ pub(super) enum Call {
 pub(super) struct Clients {
     /// The rate of all managers' calls, in percent of the key's capacity.
     pub(super) load: u32,
-    pub(super) on_drop: Dropped,
+    pub(super) form: Form,
     /// How often a client sends its call.
     pub(super) tries: u8,
     /// How many more calls arrive together after two seconds.
@@ -64,11 +65,15 @@ pub(super) struct Clients {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dropped {
+pub(super) enum Form {
     Delay,
     Finish,
     /// The call runs in `finish_bodies`.
     Wrapped,
+    /// The same, with one of [`PERMITS`].
+    WrappedPermit,
+    /// A `max_hold` of 200 ms.
+    Bounded,
 }
 
 pub(super) const WORKLOADS: &[Workload] = &[
@@ -104,21 +109,36 @@ pub(super) const WORKLOADS: &[Workload] = &[
     clients("load-1.2-managers", &[(Call::Clients(MILD), 1); 4]),
     clients("load-2-managers", &[(Call::Clients(DOUBLE), 1); 4]),
     clients("load-2-sixteen", &[(Call::Clients(DOUBLE), 1); 16]),
-    clients("load-2-finish", &[(Call::Clients(Clients { on_drop: Dropped::Finish, ..DOUBLE }), 1)]),
-    clients(
-        "load-2-wrapped",
-        &[(Call::Clients(Clients { on_drop: Dropped::Wrapped, ..DOUBLE }), 1)],
-    ),
+    clients("load-2-finish", &[(Call::Clients(Clients { form: Form::Finish, ..DOUBLE }), 1)]),
+    clients("load-2-wrapped", &[(Call::Clients(Clients { form: Form::Wrapped, ..DOUBLE }), 1)]),
     clients("load-0.6-burst", &[(Call::Clients(Clients { burst: 200, ..RETRYING }), 1)]),
     Workload {
         long_body: Some(LongBody::Once(ms(2000), 60)),
         ..clients("load-0.6-slow-section", &[(Call::Clients(RETRYING), 1)])
     },
+    Workload {
+        long_body: Some(LongBody::FivePercent(ms(2000))),
+        ..clients(
+            "load-0.6-max-hold",
+            &[(Call::Clients(Clients { form: Form::Bounded, tries: 1, ..RETRYING }), 1)],
+        )
+    },
+    Workload {
+        body: ms(200),
+        ..clients("load-0.7-permits-burst", &[(Call::Clients(FOR_PERMITS), 1)])
+    },
+    Workload {
+        body: ms(400),
+        ..clients("load-1.5-long-bodies", &[(Call::Clients(Clients { load: 150, ..DOUBLE }), 1)])
+    },
 ];
 
-const DOUBLE: Clients = Clients { load: 200, on_drop: Dropped::Delay, tries: 1, burst: 0 };
+pub(super) const PERMITS: usize = 5;
+
+const DOUBLE: Clients = Clients { load: 200, form: Form::Delay, tries: 1, burst: 0 };
 const MILD: Clients = Clients { load: 120, ..DOUBLE };
 const RETRYING: Clients = Clients { load: 60, tries: 2, ..DOUBLE };
+const FOR_PERMITS: Clients = Clients { load: 70, form: Form::WrappedPermit, tries: 2, burst: 200 };
 
 const MIXED: &[(Call, usize)] =
     &[(Call::Patient, 3), (Call::Patient, 3), (Call::Patient, 3), (Call::Hurried, 1)];

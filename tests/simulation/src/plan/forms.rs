@@ -63,7 +63,7 @@ impl Request {
     /// Whether its lock has to stay held if its body is cut off.
     pub(crate) fn has_lock_delay(&self) -> bool {
         match self.kind {
-            // The attribute overrides the options. Only a shutdown cuts these bodies off.
+            // The attribute overrides the options. Only a shutdown or `max_hold` cuts these bodies off.
             Kind::FinishOnDrop | Kind::Fleet => true,
             Kind::Reentrant | Kind::Combine => self.on_drop == OnDrop::Delay,
             _ => self.form != Form::Guard && self.on_drop == OnDrop::Delay,

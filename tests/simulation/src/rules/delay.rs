@@ -43,7 +43,6 @@ impl Run<'_> {
 
         let lease_ends = match section.kind {
             Kind::Unrenewed => section.valid_until,
-            _ if self.has_max_hold(section) => section.span.from + self.setup.lease,
             _ => delay.to,
         };
         lease_ends.clamp(delay.from, delay.to)
@@ -57,21 +56,10 @@ impl Run<'_> {
         let is_kept = section.kind != Kind::Unrenewed
             && self.is_healthy(section.process, Span::new(requested, delay.to));
 
-        let lease_ends = if !is_kept {
-            without_renewal
-        } else if self.has_max_hold(section) {
-            without_renewal.max(requested + self.setup.lease - ROUNDING)
-        } else {
-            delay.to
-        };
-        lease_ends.min(delay.to)
+        if is_kept { delay.to } else { without_renewal.min(delay.to) }
     }
 
     fn delay_after(&self, section: &Section) -> Option<Span> {
         lock_delay(&self.history.calls[section.call]).filter(|delay| delay.from == section.span.to)
-    }
-
-    fn has_max_hold(&self, section: &Section) -> bool {
-        self.setup.has_max_hold && section.kind != Kind::Reentrant
     }
 }

@@ -53,10 +53,7 @@ async fn pay(order: u32, charge: impl AsyncFn()) -> Result<(), LockError> {
 async fn handler(order: u32, charge: impl AsyncFn()) -> u16 {
     match pay(order, charge).await {
         Ok(()) => 200,
-        Err(error) if error.may_have_taken_effect() => 500,
-        Err(LockError::ShutDown) => 503,
-        Err(error) if error.is_retryable() => 503,
-        Err(_) => 500,
+        Err(error) => error.http_status(),
     }
 }
 

@@ -20,7 +20,7 @@ impl From<ParseIntError> for Error {
     }
 }
 
-#[cache_lock(prefix = "text", key = "{text}", on_lost = "finish")]
+#[cache_lock(prefix = "text", key = "{text}")]
 fn parse(text: &str) -> Result<u64, Error> {
     if text.is_empty() {
         return Ok(0);
@@ -28,18 +28,18 @@ fn parse(text: &str) -> Result<u64, Error> {
     Ok(text.parse::<u64>()? + 1)
 }
 
-#[cache_lock(prefix = "words", key = "{index}", on_lost = "finish")]
+#[cache_lock(prefix = "words", key = "{index}")]
 fn word<'a>(words: &'a [String], index: usize, _unused: &str) -> Result<&'a str, Error> {
     Ok(&words[index])
 }
 
-#[cache_lock(prefix = "pair", on_lost = "finish")]
+#[cache_lock(prefix = "pair")]
 fn pattern(#[lock_key] (id, _): (u64, String), mut count: u64) -> Result<u64, Error> {
     count += id;
     Ok(count)
 }
 
-#[cache_lock(prefix = "generic", key = "", on_lost = "finish")]
+#[cache_lock(prefix = "generic", key = "")]
 fn generic<T: Clone, F: FnOnce(T) -> T>(
     value: &T,
     change: F,
@@ -69,12 +69,12 @@ fn key_of(lock: &BlockingGuard) -> String {
     lock.key().to_string()
 }
 
-#[cache_lock(prefix = "skip", skip_if_locked, on_lost = "finish")]
+#[cache_lock(prefix = "skip", skip_if_locked)]
 fn skip() -> Result<Option<u64>, Error> {
     Ok(Some(1))
 }
 
-#[cache_lock(prefix = "unit", or_else = drop, on_lost = "finish")]
+#[cache_lock(prefix = "unit", or_else = drop)]
 fn unit() {}
 
 #[derive(Clone, Default)]
@@ -84,24 +84,24 @@ pub struct Account {
 }
 
 impl Account {
-    #[cache_lock(prefix = "account", key = "{self.name}", bind = lock, on_lost = "finish")]
+    #[cache_lock(prefix = "account", key = "{self.name}", bind = lock)]
     fn balance(&self) -> Result<u64, LockError> {
         assert!(lock.token().as_i64() > 0);
         Ok(self.balance)
     }
 
-    #[cache_lock(prefix = "account", key = "{self.name}", on_lost = "finish")]
+    #[cache_lock(prefix = "account", key = "{self.name}")]
     fn pay_in(&mut self, amount: u64) -> Result<&mut Self, LockError> {
         self.balance += amount;
         Ok(self)
     }
 
-    #[cache_lock(prefix = "account", key = "{self.name}", on_lost = "finish")]
+    #[cache_lock(prefix = "account", key = "{self.name}")]
     fn close(mut self) -> Result<u64, LockError> {
         Ok(std::mem::take(&mut self.balance))
     }
 
-    #[cache_lock(prefix = "account", key = "{self.name}", on_lost = "finish")]
+    #[cache_lock(prefix = "account", key = "{self.name}")]
     fn shared(self: Arc<Self>) -> Result<String, LockError> {
         Ok(self.name.clone())
     }

@@ -26,7 +26,7 @@ pub(crate) const FORMS: &[Form] = &[
     },
     Form {
         name: "blocking",
-        arguments: r#"on_lost = "finish""#,
+        arguments: "",
         source: "LOCK fn function(PARAMETERS) -> Answer { BODY }",
     },
     Form {

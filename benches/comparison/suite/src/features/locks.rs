@@ -125,7 +125,7 @@ fn block_on_manager(clients: &Clients) -> Done {
     Ok(())
 }
 
-#[cache_lock(prefix = "room", key = "1", on_lost = "finish", with = clients.locks)]
+#[cache_lock(prefix = "room", key = "1", with = clients.locks)]
 fn block_in_body(clients: &Clients) -> Done {
     Ok(())
 }

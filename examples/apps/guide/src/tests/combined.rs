@@ -17,7 +17,7 @@ pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, 
 
 /// Returns for each order whether it is placed.
 #[cache_lock(
-    prefix = "stock", key = "{item}", timeout = "5s", on_drop = "finish", max_hold = "15s",
+    prefix = "stock", key = "{item}", timeout = "5s", max_hold = "15s",
     bind = lock, combine = ids, max_waiters = 1000
 )]
 async fn sell(

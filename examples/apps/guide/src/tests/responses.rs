@@ -9,7 +9,10 @@ use crate::Error;
 
 fn status<T>(result: Result<T, LockError>) -> u16 {
     let error = result.err().expect("it has failed");
-    Error::Lock(error).into_response().status().as_u16()
+    let response = Error::Lock(error).into_response();
+
+    assert_eq!(response.headers().contains_key("retry-after"), response.status() == 503);
+    response.status().as_u16()
 }
 
 #[tokio::test]
