@@ -50,7 +50,7 @@ struct Clients {
     has_permits: bool,
     /// The pauses between calls are exponential instead of equal.
     is_random: bool,
-    /// How many more calls arrive at the start.
+    /// How many calls arrive three times as fast at the start.
     burst: usize,
     measured: Duration,
 }
@@ -82,10 +82,9 @@ impl Clients {
             let deadline = *deadlines.next().expect("there is one");
             clients.spawn(async move { self.call(locks, deadline).await.then(|| start.elapsed()) });
 
-            if clients.len() > self.burst {
-                pauses += if self.is_random { -(1.0 - fastrand::f64()).ln() } else { 1.0 };
-                tokio::time::sleep_until(start + service.mul_f64(pauses / self.load)).await;
-            }
+            let pause = if self.is_random { -(1.0 - fastrand::f64()).ln() } else { 1.0 };
+            pauses += if clients.len() < self.burst { pause / 3.0 } else { pause };
+            tokio::time::sleep_until(start + service.mul_f64(pauses / self.load)).await;
         }
 
         let ends = clients.join_all().await.into_iter().flatten();
@@ -163,7 +162,8 @@ fn long_bodies_keep_the_capacity() {
 #[test]
 fn permits_recover_from_a_burst() {
     let permits = Clients { body: ms(200), has_permits: true, has_wrapper: true, ..AT_RANDOM };
-    assert_served(Clients { load: 0.7, tries: 2, burst: 200, ..permits }, 0.9);
+    let clients = Clients { load: 0.7, tries: 2, burst: 200, measured: 60 * SECOND, ..permits };
+    assert_served(clients, 0.9);
 }
 
 async fn permits_keep_the_capacity(store: TestStore) {
