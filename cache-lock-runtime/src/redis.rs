@@ -60,7 +60,7 @@ pub(crate) trait Deployment: Send + Sync {
     /// Connects, and checks that the servers can hold locks.
     fn check(&self, give_up: Instant) -> Response<'_, ()>;
 
-    /// Fails if a server is known to evict held locks. It follows `check`.
+    /// Fails if a server evicts held locks, or hides its policy from the user. It follows `check`.
     fn check_eviction(&self, give_up: Instant) -> Response<'_, ()>;
 
     /// Each server. If some are not known, also returns why.

@@ -23,6 +23,8 @@ mod sentinel;
 mod sentinel_pause;
 mod sentinel_planned;
 mod sentinel_reports;
+#[cfg(feature = "serde")]
+mod sentinel_writes;
 mod sharding;
 #[cfg(feature = "tls")]
 mod tls;

@@ -12,7 +12,7 @@ mod sentinels;
 mod settings;
 mod trial;
 
-use cache_lock::LockManager;
+use cache_lock::{LockManager, private::records::allows_eviction};
 
 use self::{
     problem::{Problem, Severity},
@@ -32,8 +32,8 @@ use crate::{
 
 const AFTER_HELP: &str = "\
 It acquires and releases a test lock, and leaves nothing behind. On a cluster or a quorum it checks each server. A check that \
-the server or the user's ACL does not allow is listed as \"not checked\", and does not change the exit code. However, it warns if it \
-cannot confirm that enough sentinels are running for a failover.
+the server or the user's ACL does not allow is listed as \"not checked\", and does not change the exit code. However, it reports an error \
+if the user may not read the eviction policy, and warns if it cannot confirm that enough sentinels are running for a failover.
 
 Exit codes:
   0   no error was found (with --strict, no warning either)
@@ -52,6 +52,10 @@ pub(crate) struct Options {
     /// Also fails on warnings.
     #[arg(long)]
     strict: bool,
+    /// Accepts a server that evicts, or whose policy the user may not read. Pass it if your program
+    /// calls `allow_eviction` on its builder.
+    #[arg(long)]
+    allow_eviction: bool,
     /// Known problems to leave out of the report.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "PROBLEM")]
     ignore: Vec<Problem>,
@@ -78,6 +82,10 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
     };
 
     let mut report = Report::new(locks.server().unwrap_or_default(), &options.ignore);
+    if options.allow_eviction || allows_eviction(server.url()?) {
+        report.ignore(&[Problem::Eviction, Problem::UnknownEviction]);
+    }
+
     match locks.restart_wait() {
         Some(restart_wait) => {
             quorum::check(&locks, restart_wait, &options.prefix, options.keys, &mut report).await

@@ -47,3 +47,17 @@ fn only_the_wait_takes_a_bare_number() {
     }
     assert_eq!(exec(&redis, "", &["-w", "5", "--hold-at-least", "0", "job", "true"]).0, Some(0));
 }
+
+/// A user may take `-e` for `--expire`, and its value would then be the key.
+#[test]
+fn short_e_is_refused() {
+    let redis = RedisServer::start();
+    assert_eq!(exec(&redis, "", &["-e", "30s", "job", "true"]).0, Some(64));
+}
+
+#[test]
+fn help_says_that_no_kill_follows_a_forwarded_term() {
+    let (_, help) = exec(&RedisServer::start(), "", &["--help"]);
+    let help = Vec::from_iter(help.split_whitespace()).join(" ");
+    assert!(help.contains("No KILL follows a TERM") && help.contains("`timeout -k"), "{help}");
+}

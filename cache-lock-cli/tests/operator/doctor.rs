@@ -98,7 +98,7 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 44] = [
+const CASES: [Case; 45] = [
     (&["eviction"], || {
         replying(
             "INFO",
@@ -190,6 +190,7 @@ const CASES: [Case; 44] = [
     (&["cannot-lock"], || with("min-replicas-to-write", "1")),
     (&["rights"], || without("+del")),
     (&["eviction"], || with("maxmemory-policy", "volatile-lru")),
+    (&["unknown-eviction"], || without("+info")),
     (&["evicted"], || {
         after(|server| {
             server.cli(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
@@ -425,7 +426,8 @@ fn what_may_not_be_looked_at_is_named() {
         .iter()
         .fold(rules, |rules, rule| rules.replace(rule, ""));
     let server = sound().user("app", "word", &rules).start();
-    let output = cache_lock(&server.url_of_user("app"), &["doctor", "--strict"]);
+    let output =
+        cache_lock(&server.url_of_user("app"), &["doctor", "--strict", "--allow-eviction"]);
     assert_eq!(output.code, Some(0), "{output:?}");
     for command in ["INFO", "CONFIG GET", "SLOWLOG", "SCAN", "--prefix"] {
         assert!(output.stdout.contains(command), "{command}: {output:?}");

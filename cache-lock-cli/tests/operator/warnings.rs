@@ -116,3 +116,39 @@ fn refused_name_is_shown() {
     let label = cache_lock(&url, &["exec", "--label", "pod\u{a0}7", "job", "--", "true"]).stderr;
     assert!(label.contains(r#""pod\u{a0}7""#) && !label.contains("line break"), "{label}");
 }
+
+#[test]
+fn only_exec_and_doctor_fail_for_a_user_who_cannot_read_the_policy() {
+    let durable = RedisServer::builder().config("appendonly", "yes");
+    let server = durable.user("app", "word", "~* &* +@all -@dangerous").start();
+    let url = server.url_of_user("app");
+    let allowing = format!("{url}?allow_eviction=true");
+
+    let refused = cache_lock(&url, &["exec", "job", "--", "true"]);
+    assert!(refused.code == Some(64) && refused.stderr.contains("`+info`"), "{refused:?}");
+    assert_eq!(cache_lock(&url, &["doctor", "--strict"]).code, Some(1));
+
+    for (url, arguments) in [
+        (&url, &["exec", "--allow-eviction", "job", "--", "true"][..]),
+        (&url, &["doctor", "--strict", "--allow-eviction"]),
+        (&allowing, &["doctor", "--strict"]),
+    ] {
+        let output = cache_lock(url, arguments);
+        assert_eq!((output.code, &*output.stderr), (Some(0), ""), "{arguments:?}: {output:?}");
+    }
+
+    for arguments in [&["ls"][..], &["show", "job"], &["release", "job", "--force", "--yes"]] {
+        assert_eq!(cache_lock(&url, arguments).code, cache_lock(&server.url(), arguments).code);
+    }
+}
+
+#[test]
+fn doctor_accepts_a_managed_server_whose_eviction_is_allowed() {
+    let limited = RedisServer::builder().config("maxmemory", "100mb");
+    let evicting = limited.config("maxmemory-policy", "volatile-lru");
+    let server = evicting.config("rename-command", "CONFIG OTHER").start();
+
+    assert_eq!(cache_lock(&server.url(), &["doctor"]).code, Some(1));
+    let allowed = cache_lock(&server.url(), &["doctor", "--allow-eviction"]);
+    assert!(allowed.code == Some(0) && !allowed.stdout.contains("locks need"), "{allowed:?}");
+}

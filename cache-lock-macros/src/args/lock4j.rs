@@ -30,10 +30,13 @@ pub(crate) fn advice(template: &str) -> String {
 pub(crate) fn template(list: TokenStream) -> Option<String> {
     let texts = Punctuated::<LitStr, Token![,]>::parse_terminated.parse2(list).ok()?;
 
-    let placeholder = |text: &LitStr| {
-        let path = key::parse_field_path(text.value().strip_prefix('#')?)?;
-        Some(format!("{{{path}}}"))
-    };
-    let placeholders: Vec<_> = texts.iter().map(placeholder).collect::<Option<_>>()?;
+    let placeholders: Vec<_> =
+        texts.iter().map(|text| placeholder(&text.value())).collect::<Option<_>>()?;
     Some(placeholders.join(":")).filter(|template| !template.is_empty())
+}
+
+/// The placeholder for an expression such as `#form.customer`.
+pub(crate) fn placeholder(expression: &str) -> Option<String> {
+    let path = key::parse_field_path(expression.strip_prefix('#')?)?;
+    Some(format!("{{{path}}}"))
 }

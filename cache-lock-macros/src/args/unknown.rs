@@ -17,6 +17,9 @@ pub(super) fn advice(name: &str) -> Option<&'static str> {
         "unless" => {
             Some("to run without the lock if a condition is true, negate it: `when = !(..)`")
         }
+        "auto_release" | "autoRelease" | "debounce" => Some(
+            "to reject a repeated call, put `skip_if_locked` with `hold_at_least` on an empty function, and call that before the work; give it an `expire` of the same time",
+        ),
         "lead" | "leader" => Some("to elect a leader, call `LockManager::lead`"),
         _ => None,
     }

@@ -12,7 +12,7 @@ impl Expansion<'_> {
     pub(super) fn failed(&self) -> TokenStream {
         match &self.args.or_else {
             None => self.report("ReportLockError"),
-            Some(OrElse::Path(path)) => call(path),
+            Some(OrElse::Path(path)) => self.call_or_else(path),
             Some(OrElse::Closure(closure)) => {
                 let closure = self.expression(closure);
                 let private = self.private();
@@ -28,7 +28,7 @@ impl Expansion<'_> {
             None => self.report("ReportLockError"),
             // This uses `return` as `failed` does, so that rustc reports a wrong type only once.
             Some(OrElse::Path(path)) => {
-                let call = call(path);
+                let call = self.call_or_else(path);
                 quote_spanned!(Span::mixed_site()=> return #call)
             }
             Some(OrElse::Closure(_)) => self.report("ReportLostLock"),
@@ -53,11 +53,13 @@ impl Expansion<'_> {
 
         quote_spanned!(span=> <#returns as #private::#name>::#method)
     }
-}
 
-/// Returns `path(error)` with the span of the path, so that a type error points to the path.
-fn call(path: &ExprPath) -> TokenStream {
-    let span = path.span().resolved_at(Span::mixed_site());
-    let error = Ident::new("error", span);
-    quote_spanned!(span=> #path(#error))
+    /// Returns `path(error)` with the span of the path, so that a type error points to the path. If that
+    /// function never returns, the other branch keeps the code after it from counting as unreachable.
+    fn call_or_else(&self, path: &ExprPath) -> TokenStream {
+        let span = path.span().resolved_at(Span::mixed_site());
+        let error = Ident::new("error", span);
+        let private = self.private();
+        quote_spanned!(span=> if false { #private::any_value() } else { #path(#error) })
+    }
 }

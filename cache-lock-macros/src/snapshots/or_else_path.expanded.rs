@@ -15,7 +15,13 @@ async fn nightly() {
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
-            ::cache_lock::private::Err(error) => return report(error),
+            ::cache_lock::private::Err(error) => {
+                return if false {
+                    ::cache_lock::private::any_value()
+                } else {
+                    report(error)
+                };
+            }
         };
         let body = async move {
             {
@@ -44,6 +50,8 @@ async fn nightly() {
         |value| ::cache_lock::private::returned(value).cache_lock_is_error(),
     ) {
         ::cache_lock::private::Ok(value) => value,
-        ::cache_lock::private::Err(error) => return report(error),
+        ::cache_lock::private::Err(error) => {
+            return if false { ::cache_lock::private::any_value() } else { report(error) };
+        }
     }
 }

@@ -91,7 +91,7 @@ fn failed(results: &[Acquired]) -> Vec<usize> {
 }
 
 async fn batch_works_with_the_minimal_rights() {
-    let rules = "resetchannels ~batch:* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let rules = "resetchannels ~batch:* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
     let server = RedisServer::builder().user("app", "word", rules).start();
     let locks = cold_manager(&server.url_of_user("app"));
     let guards = results(queue(&server, &locks, all_keys()).await).await;

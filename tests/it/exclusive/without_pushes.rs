@@ -33,7 +33,7 @@ simulated! {
 }
 
 /// The rights of a user without channels, on a server of version 7.
-const RULES: &str = "~room* +evalsha +eval +set +get +pttl +pexpire +del +time \
+const RULES: &str = "~room* +evalsha +eval +set +get +pttl +pexpire +del +time +info \
                      +zcard +zadd +zscore +zrange +zrem";
 
 fn limited(more: &str) -> RedisServer {

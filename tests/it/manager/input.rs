@@ -294,6 +294,11 @@ async fn rejected_password_that_ends_in_white_space_is_explained() {
         assert!(error.contains("ends in white space") && !error.contains("%25"), "{error}");
     }
 
+    // A file has put the line break into both places.
+    server.cli(&["ACL", "SETUSER", "app", "resetpass", ">word\n"]);
+    let error = LockManager::connect(&url("app:word\n@")).await.expect_err("it is wrong");
+    assert!(error.to_string().contains("ends in white space"), "{error}");
+
     let error = LockManager::connect(&url("app:wrong@")).await.expect_err("it is wrong");
     assert!(!error.to_string().contains("white space"), "{error}");
 }

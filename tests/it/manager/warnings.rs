@@ -19,7 +19,7 @@ simulated! {
         harmless_or_intended_drop_is_not_reported,
         eviction_is_reported_once,
         probe_works_without_info,
-        server_that_cannot_evict_or_does_not_say_is_not_reported;
+        server_that_cannot_evict_is_not_reported;
 }
 
 fn warnings(log: &Log, name: &str) -> Vec<Record> {
@@ -104,8 +104,8 @@ async fn probe_works_without_info() {
     let log = Log::record();
     let server = cache().user("app", "word", "~* &* +@all -time").start();
     let proxy = Proxy::with_rule(server.port(), |words, _| match words.first() {
-        Some(name) if name == "EVAL" => {
-            Verdict::Instead(words.iter().map(|word| word.replace("'INFO'", "'MISSING'")).collect())
+        Some(name) if name == "EVAL" || name == "INFO" => {
+            Verdict::Instead(words.iter().map(|word| word.replace("INFO", "MISSING")).collect())
         }
         _ => Verdict::Pass,
     });
@@ -137,22 +137,20 @@ async fn eviction_is_reported_once() {
     assert_eq!(warnings(&log, "eviction").len(), 1);
 }
 
-async fn server_that_cannot_evict_or_does_not_say_is_not_reported() {
+async fn server_that_cannot_evict_is_not_reported() {
     let log = Log::record();
 
-    for (builder, rules) in [
-        (cache().config("maxmemory", "0"), ""),
-        (cache().config("maxmemory-policy", "noeviction"), ""),
-        (cache(), "-info"),
-    ] {
+    for builder in
+        [cache().config("maxmemory", "0"), cache().config("maxmemory-policy", "noeviction")]
+    {
         // The same probe finds that this user may not call TIME.
-        let server = builder.user("app", "word", &format!("~* &* +@all -time {rules}")).start();
+        let server = builder.user("app", "word", "~* &* +@all -time").start();
         let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
         assert!(locks.acquire_unfenced("job", &PATIENT).await.is_ok());
     }
 
     assert_eq!(warnings(&log, "eviction").len(), 0);
-    assert_eq!(warnings(&log, "no_fencing").len(), 3);
+    assert_eq!(warnings(&log, "no_fencing").len(), 2);
 }
 
 #[tokio::test]

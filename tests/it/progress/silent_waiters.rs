@@ -36,7 +36,7 @@ const STALL: Duration = ms(1500);
 const BODY: Duration = ms(10);
 
 /// The minimum and the rules for notifications, from `docs/redis/acl.md`.
-const RIGHTS: &str = "resetchannels ~room ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time \
+const RIGHTS: &str = "resetchannels ~room ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info \
                       &cl2:* +publish +subscribe +zadd +zscore +zrange +zrem +zcard";
 
 #[derive(Clone, Copy, Debug)]

@@ -17,7 +17,7 @@ simulated! {
 }
 
 /// All the rights that locking needs, on Redis 7.
-const RULES: &str = "~room:* +evalsha +eval +set +get +pttl +pexpire +del +time";
+const RULES: &str = "~room:* +evalsha +eval +set +get +pttl +pexpire +del +time +info";
 
 fn key() -> LockKey {
     LockKey::new("room").part(42)
@@ -61,10 +61,11 @@ async fn user_with_least_rights_locks() {
     assert_eq!(server.cli(&["KEYS", "*"]), "room:{room:42}:fence");
 }
 
-/// Each rule is needed: without it an operation fails with an error that names the cause.
+/// Each rule is needed: without it an operation fails with an error that names the cause. Without
+/// `+info`, `connect` does, as `eviction` tests.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_right_is_needed() {
-    for rule in RULES.split(' ') {
+    for rule in RULES.split(' ').filter(|&rule| rule != "+info") {
         let others = RULES.split(' ').filter(|&other| other != rule);
         let rules = others.collect::<Vec<_>>().join(" ");
         let server = RedisServer::builder().user("app", "word", &rules).start();

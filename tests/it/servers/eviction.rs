@@ -169,12 +169,70 @@ async fn running_lazy_manager_uses_each_node_after_a_change_of_the_policy() {
     }
 }
 
-#[tokio::test]
-async fn user_who_cannot_read_the_policy_is_accepted() {
-    let server = RedisServer::builder().user("app", "word", "~* &* +@all -info").start();
-    set_policy(&server, "allkeys-lfu");
+#[tokio::test(flavor = "multi_thread")]
+async fn user_who_cannot_read_the_policy_is_refused() {
+    let minimum = "~job* +eval +evalsha +set +get +del +pttl +pexpire +time";
 
-    LockManager::connect(&server.url_of_user("app")).await.expect("it cannot know");
+    for rules in [minimum, "~* &* +@all -@dangerous"] {
+        let server = RedisServer::builder().user("app", "word", rules).start();
+        let url = server.url_of_user("app");
+
+        let error = refusal(&url).await;
+        assert!(error.contains("could not be read") && error.contains("`+info`"), "{error}");
+        let lazy = LockManager::builder().connect_lazy(&url).expect("it is valid");
+        assert!(lazy.ping().await.is_err_and(|error| error.to_string().contains("`+info`")));
+
+        server.cli(&["ACL", "SETUSER", "app", "+info"]);
+        let locks = LockManager::connect(&url).await.expect("it is corrected");
+
+        // A manager that runs only warns.
+        server.cli(&["ACL", "SETUSER", "app", "-info"]);
+        server.cli(&["CLIENT", "KILL", "USER", "app"]);
+        release(locks.acquire("job", &PATIENT).await.expect("it reconnects")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_is_read_if_scripts_may_not_call_info() {
+    let server = RedisServer::start();
+    let proxy = Proxy::redis_enterprise(&server);
+    let url = server.url_through(proxy.port());
+
+    set_policy(&server, "volatile-lru");
+    let error = refusal(&url).await;
+    assert_refused(&LockManager::builder().connect_lazy(&url).expect("it is valid")).await;
+
+    let places = ["provider's settings", "CONFIG SET", "on the builder", "allow_eviction=true"];
+    let places = places.map(|text| error.find(text).expect(text));
+    assert!(places.is_sorted(), "{error}");
+
+    set_policy(&server, "noeviction");
+    LockManager::connect(&url).await.expect("it is corrected");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_that_reports_no_policy_is_accepted() {
+    let server = RedisServer::start();
+
+    for reply in [
+        || Verdict::Instead(vec!["MISSING".to_owned()]),
+        || Verdict::Refuse("BUSY Redis is busy running a script."),
+        || Verdict::Instead(vec!["ECHO".to_owned(), "# Memory".to_owned()]),
+        || Verdict::Close(""),
+    ] {
+        let proxy = Proxy::with_rule(server.port(), move |command, _| match command {
+            [name, ..] if name == "INFO" => reply(),
+            [name, ..] if name == "EVAL" => {
+                Verdict::Instead(command.iter().map(|word| word.replace("INFO", "NONE")).collect())
+            }
+            _ => Verdict::Pass,
+        });
+
+        let url = server.url_through(proxy.port());
+        for locks in [LockManager::connect(&url).await, LockManager::builder().connect_lazy(&url)] {
+            release(locks.expect("it is accepted").lock("job").await.expect("it is free")).await;
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

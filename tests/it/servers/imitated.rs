@@ -82,7 +82,7 @@ async fn waiters_keep_their_order_on_dragonfly() {
 /// The user of docs/redis/acl.md may not access the key that the ping names.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ping_works_where_scripts_need_a_key() {
-    let rules = "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let rules = "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
     let server = RedisServer::builder().user("app", "word", rules).start();
     let serverless = Proxy::elasticache_serverless(&server);
     let closing = Proxy::with_rule(server.port(), |command, _| match command {

@@ -30,7 +30,7 @@ simulated! {
         pause_lasts_five_seconds_at_most;
 }
 
-const BEGUN: &str = "+try-failover";
+pub(super) const BEGUN: &str = "+try-failover";
 
 #[track_caller]
 pub(super) fn assert_paused<T: Debug>(result: Result<T, LockError>) {
@@ -41,36 +41,36 @@ pub(super) fn assert_paused<T: Debug>(result: Result<T, LockError>) {
     assert!(error.is_retryable() && error.to_string().contains("failover"), "{error}");
 }
 
-struct Service {
-    old: RedisServer,
-    new: RedisServer,
+pub(super) struct Service {
+    pub(super) old: RedisServer,
+    pub(super) new: RedisServer,
     /// The server that publishes the events of each sentinel.
     publishers: [RedisServer; 3],
     sentinels: [Sentinel; 3],
 }
 
 impl Service {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let [old, new] = [(); 2].map(|()| RedisServer::start());
         let publishers = [(); 3].map(|()| RedisServer::start());
         let sentinels = publishers.each_ref().map(|publisher| Sentinel::start(publisher, &old));
         Self { old, new, publishers, sentinels }
     }
 
-    async fn manager(&self) -> LockManager {
+    pub(super) async fn manager(&self) -> LockManager {
         let locks = connect(&self.sentinels).await;
         sleep(ms(10)).await;
         locks
     }
 
     /// Publishes an event about the old primary.
-    async fn publish(&self, sentinel: usize, channel: &str) {
+    pub(super) async fn publish(&self, sentinel: usize, channel: &str) {
         let primary = format!("master main 127.0.0.1 {}", self.old.port());
         self.publishers[sentinel].cli(&["PUBLISH", channel, &primary]);
         sleep(ms(10)).await;
     }
 
-    async fn switch(&self) {
+    pub(super) async fn switch(&self) {
         for (number, sentinel) in self.sentinels.iter().enumerate() {
             sentinel.primary.store(self.new.port(), SeqCst);
             self.publish(number, "+switch-master").await;
@@ -254,9 +254,10 @@ async fn shutdown_releases_in_the_pause() {
     release(guard).await;
     sleep(ms(100)).await;
 
+    // It waits for three attempts, in which it could repeat the release on the next primary.
     let begun = Instant::now();
     locks.shutdown().await;
-    assert!(begun.elapsed() < ms(100), "{:?}", begun.elapsed());
+    assert_eq!(begun.elapsed(), ms(3000));
     assert!(waiting.await.expect("no panic").is_err());
     assert_eq!(service.old.cli(&["EXISTS", "room"]), "0");
 }

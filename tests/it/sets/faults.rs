@@ -147,7 +147,7 @@ async fn large_set_waits_for_lock_in_its_middle() {
 
 #[tokio::test]
 async fn set_needs_no_more_rights_than_one_lock() {
-    let rules = "~account:* +evalsha +eval +set +get +pttl +pexpire +del +time";
+    let rules = "~account:* +evalsha +eval +set +get +pttl +pexpire +del +time +info";
     let server = RedisServer::builder().user("locks", "locks", rules).start();
     let locks = LockManager::connect(&server.url_of_user("locks")).await.expect("it may lock");
     let set = locks.acquire_all([1, 2].map(account), &PATIENT).await.expect("both are free");

@@ -334,7 +334,7 @@ async fn later_caller_shares_no_earlier_write() {
 }
 
 async fn it_is_one_request_with_the_minimal_rights_on_a_full_server() {
-    let minimum = "resetchannels ~room* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let minimum = "resetchannels ~room* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
     let server = RedisServer::builder().user("app", "word", minimum).start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
     let work = Work::that_waits();

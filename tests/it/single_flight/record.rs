@@ -168,7 +168,8 @@ async fn round_trips_are_those_of_docs() {
 /// The rights that docs/redis/acl.md gives suffice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rights_of_readme_suffice() {
-    let rules = "resetchannels ~room ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let rules =
+        "resetchannels ~room ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
     let server = RedisServer::builder().user("app", "word", rules).start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it is let in");
     let work = Work::that_is_done();

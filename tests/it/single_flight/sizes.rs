@@ -219,7 +219,7 @@ async fn hit_behind_another_read_outlasts_a_short_timeout() {
 }
 
 async fn user_with_the_minimal_rights_reads_each_size() {
-    let minimum = "resetchannels ~page:* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let minimum = "resetchannels ~page:* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
     let server = RedisServer::builder().user("app", "word", minimum).start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
 

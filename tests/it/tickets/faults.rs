@@ -65,7 +65,7 @@ async fn refused_adoption_leaves_ticket_good() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_with_least_rights_adopts() {
-    let rules = "~job* +evalsha +eval +set +get +pttl +pexpire +del +time";
+    let rules = "~job* +evalsha +eval +set +get +pttl +pexpire +del +time +info";
     let server = RedisServer::builder().user("app", "word", rules).start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it is let in");
     let guard = locks.acquire("job", &PATIENT).await.expect("free");

@@ -1,11 +1,12 @@
 //! Checks the server's `INFO` output.
 
-use cache_lock::private::records::ServerHandle;
+use cache_lock::{BackendErrorKind, private::records::ServerHandle};
 use redis::{FromRedisValue, InfoDict};
 
 use super::{problem::Problem, report::Report};
 use crate::{
     command::client::{command, query},
+    error::Error,
     shown,
 };
 
@@ -33,6 +34,9 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
             connections(&info, report);
         }
         Err(error) => {
+            if matches!(&error, Error::Server(error) if error.kind() == BackendErrorKind::Denied) {
+                report.find(Problem::UnknownEviction, "the user may not read the eviction policy");
+            }
             report.miss("memory, persistence, replication and connections, by INFO", error)
         }
     }

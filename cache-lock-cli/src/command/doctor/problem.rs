@@ -61,6 +61,8 @@ pub(super) enum Problem {
     Rights,
     /// The server may evict held locks
     Eviction,
+    /// The user may not read the eviction policy
+    UnknownEviction,
     /// The server has evicted keys
     Evicted,
     /// Locks have no expiry
@@ -195,7 +197,11 @@ impl Problem {
             }
             Self::Eviction => (
                 Error,
-                "If the server is also a cache, move the locks to another one, since a full server that cannot evict refuses the writes of all clients. Otherwise run `CONFIG SET maxmemory-policy noeviction`.",
+                "If the server is also a cache, move the locks to another one, since a full server that cannot evict refuses the writes of all clients. On a managed server, choose the eviction policy `noeviction` in the provider's settings: ElastiCache needs a new parameter group, and Upstash has an Eviction switch. Start Dragonfly without `--cache_mode`. Elsewhere, run `CONFIG SET maxmemory-policy noeviction`.",
+            ),
+            Self::UnknownEviction => (
+                Error,
+                "A manager refuses this server, unless it has `allow_eviction`. Add this rule in the provider's settings, or at the prompt of redis-cli: `ACL SETUSER <user> +info`.",
             ),
             Self::Evicted => (
                 Error,

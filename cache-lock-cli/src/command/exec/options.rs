@@ -42,13 +42,7 @@ pub(crate) struct Options {
     #[arg(short, long, conflicts_with_all = ["permits", "hold_at_least"])]
     pub(super) shared: bool,
     /// Takes the lock alone, which is the default
-    #[arg(
-        short = 'x',
-        long,
-        short_alias = 'e',
-        overrides_with = "shared",
-        conflicts_with = "permits"
-    )]
+    #[arg(short = 'x', long, overrides_with = "shared", conflicts_with = "permits")]
     exclusive: bool,
     /// Takes one of this many permits, so that at most that many commands run at the same time.
     /// CACHE_LOCK_TOKEN is unset
@@ -88,15 +82,16 @@ pub(crate) struct Options {
     #[arg(long)]
     no_token: bool,
     /// Accepts a server that evicts held locks when it is full, so that two commands may then run at
-    /// the same time. Use it if the server never fills
+    /// the same time. Use it if the server never fills. It also accepts a user who may not read the
+    /// eviction policy
     #[arg(long)]
     pub(super) allow_eviction: bool,
     /// What happens to the command if the lock is lost
     #[arg(long, value_name = "ACTION", default_value = "kill")]
     on_lost: OnLost,
-    /// The longest time between TERM and KILL when the command is terminated. KILL is never sent
-    /// later than the end of the lease. If renewals fail, TERM precedes KILL by at most a sixth of
-    /// --expire
+    /// The longest time between TERM and KILL when the lock is lost. KILL is never sent later than the
+    /// end of the lease. If renewals fail, TERM precedes KILL by at most a sixth of --expire. No KILL
+    /// follows a TERM that this program only forwards; for that, run the command under `timeout -k 5s 0`
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     grace: Duration,
     /// A command line for $SHELL, or else for /bin/sh, in place of COMMAND
@@ -185,7 +180,7 @@ const DEFAULT_EXPIRE: Duration = Duration::from_secs(30);
 const EXIT_CODES: &str = "\
 Exit codes:
   the command's exit code, or 128 + N if signal N terminated it
-  64   the command line is wrong, or the server evicts held locks
+  64   the command line is wrong, or the server may evict held locks
   69   the server cannot be reached, or refuses the lock, or the key holds other data
   71   a signal handler or the watchdog could not be set up
   75   the lock is held

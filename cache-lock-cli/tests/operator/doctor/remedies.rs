@@ -115,6 +115,7 @@ fn rights_are_cured() {
     for (problem, lacking) in [
         ("rights", &["+del", "+time"][..]),
         ("polling", &["&cl2:*", "+subscribe", "+zadd"]),
+        ("unknown-eviction", &["+info"]),
         ("subscriber-count", &["+pubsub|numsub"]),
         ("fleet-rights", &["+hset", "+hmget"]),
     ] {

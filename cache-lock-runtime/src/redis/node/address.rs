@@ -15,8 +15,8 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) info: ConnectionInfo,
-    /// The URL has a `%` in its user or password, which may not have been meant as an escape.
-    pub(crate) has_escapes: bool,
+    /// What may be wrong with the login in the URL, in case the server rejects it.
+    pub(crate) password_hint: Option<&'static str>,
     pub(super) lookups: Lookups,
     #[cfg(feature = "tls-no-provider")]
     pub(super) tls: Option<Connector>,
@@ -42,7 +42,7 @@ impl Address {
                 _ => None,
             },
             info,
-            has_escapes: false,
+            password_hint: None,
             lookups: Lookups::default(),
         };
 

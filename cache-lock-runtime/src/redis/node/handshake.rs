@@ -142,8 +142,8 @@ fn says(error: &RedisError, words: &str) -> bool {
     error.detail().is_some_and(|detail| detail.to_ascii_lowercase().contains(words))
 }
 
-pub(crate) const TRAILING_SPACE: &str =
-    "the password ends in white space, such as the line break of a file; remove that";
+pub(crate) const TRAILING_SPACE: &str = "the password ends in white space, such as the line break of a file; remove that, \
+     and if the server's password ends in the same way, correct it too";
 
 impl HandshakeError {
     /// The server closed the connection without a reply.
@@ -170,14 +170,11 @@ impl HandshakeError {
             Self::Other(error) if is_over(&error) => describe(error),
             Self::Other(error) if error.code() == Some("WRONGPASS") => {
                 let error = greeting::refusal(error);
-                let hint = match password.ends_with(char::is_whitespace) {
-                    true => TRAILING_SPACE,
-                    false if address.has_escapes => {
-                        "a `%` in a URL begins an escape, so write a literal one as `%25`"
-                    }
-                    false => return error,
-                };
-                with_hint(&error, hint)
+                let has_space = password.ends_with(char::is_whitespace);
+                match has_space.then_some(TRAILING_SPACE).or(address.password_hint) {
+                    Some(hint) => with_hint(&error, hint),
+                    None => error,
+                }
             }
             Self::Hello(error) | Self::Other(error) => greeting::refusal(error),
         }

@@ -482,7 +482,7 @@ impl Failover for Arc<Sentinels> {
     }
 
     fn why_paused(&self) -> Option<BackendError> {
-        let message = "no lock is acquired while the sentinels perform a failover; try again";
+        let message = "no lock is acquired and no write is confirmed while the sentinels perform a failover; try again";
         let is_paused = self.pause.lock().is_active();
         is_paused.then(|| BackendError::new(BackendErrorKind::Unavailable, message))
     }

@@ -111,6 +111,11 @@ async fn key_that_lists_the_id_protects_another_owner() -> Done {
         assert!(bob.find_for_update(filter.clone()).await?.is_none());
         assert!(!bob.delete_one(filter).await?);
     }
+    let without_owner = bob.update_one(doc! { "_id": 1, "n": 5 }, take()).await;
+    let error = without_owner.expect_err("it could be any owner's");
+    assert!(matches!(error, FenceError::Unfenceable { .. }), "{error:?}");
+    assert!(error.to_string().contains("`owner`"), "{error}");
+
     let duplicate = bob.insert_one(&doc! { "_id": 1, "owner": "bob" }).await;
     assert!(duplicate.is_err_and(|error| error.to_string().contains("E11000")));
 
@@ -133,6 +138,25 @@ async fn miss_creates_no_parent_of_the_fence() -> Done {
         let held = doc! { "_id": 1, "state": "held" };
         assert!(!lock.fenced(&seats).field(field).update_one(held, take()).await?);
         assert_eq!(seats.find_one(doc! {}).await?.as_ref(), Some(&seat), "{field}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn miss_leaves_an_array_on_the_path_of_the_fence_alone() -> Done {
+    for hold in [
+        mongodb::bson::bson!({ "A1": [] }),
+        mongodb::bson::bson!({ "A1": [{}] }),
+        mongodb::bson::bson!([{ "A1": {} }]),
+        mongodb::bson::bson!([]),
+    ] {
+        let seat = doc! { "_id": 1, "state": "free", "hold": hold };
+        let seats = collection(std::slice::from_ref(&seat)).await?;
+        let [lock, _] = holders().await;
+
+        let held = doc! { "_id": 1, "state": "held" };
+        assert!(!lock.fenced(&seats).field("hold.A1.fence").update_one(held, take()).await?);
+        assert_eq!(seats.find_one(doc! {}).await?, Some(seat));
     }
     Ok(())
 }

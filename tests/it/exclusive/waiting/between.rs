@@ -167,7 +167,7 @@ async fn manager_is_listed_once_for_key() {
 
 /// The ACL rules of a user without `PUBSUB NUMSUB`, which distinguishes a live manager from a
 /// pattern subscriber.
-const RULES: &str = "resetchannels ~room ~room:* +evalsha +eval +set +get +pttl +pexpire +del +time \
+const RULES: &str = "resetchannels ~room ~room:* +evalsha +eval +set +get +pttl +pexpire +del +time +info \
                      &cl2:* +subscribe +publish +zcard +zadd +zscore +zrange +zrem";
 
 async fn manager_that_has_gone_is_skipped() {

@@ -68,7 +68,8 @@ async fn first_try_succeeds_behind_a_dead_or_silent_first_seed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_without_the_slot_map_follows_a_failover() {
-    const RULES: &str = "~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +asking +role";
+    const RULES: &str =
+        "~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info +asking +role";
     for is_killed in [false, true] {
         let cluster = Cluster::with(3, 1, || never_failing_over().user("blind", "word", RULES));
         let key = cluster.key_on_each_primary("room").remove(1);

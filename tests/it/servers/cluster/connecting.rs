@@ -77,7 +77,7 @@ async fn silent_seed_does_not_hide_one_that_comes_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn documented_rights_suffice_and_redirects_replace_the_slot_map() {
     const RULES: &str =
-        "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +asking";
+        "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info +asking";
     let mapped = format!("{RULES} +cluster|slots");
     let cluster = Cluster::with(3, 0, || {
         RedisServer::builder().user("app", "word", &mapped).user("blind", "word", RULES)

@@ -109,7 +109,10 @@ async fn unusable_minority_is_a_warning_and_unusable_majority_an_error() {
     ];
     for (start, cause) in unusable {
         let third = start();
-        let locks = super::connect([a.port(), b.port(), third.port()]).await;
+        // Otherwise a server that does not allow `INFO` is refused, as one that may evict.
+        let builder = LockManager::builder().allow_eviction(true);
+        let url = quorum_url([a.port(), b.port(), third.port()], "0");
+        let locks = builder.connect(&url).await.expect("two are usable");
         let port = format!(":{}", third.port());
         let is_warned = || {
             let warnings = log.matching(|record| {

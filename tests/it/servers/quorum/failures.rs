@@ -28,6 +28,7 @@ simulated! {
         caller_votes_again_if_a_server_hangs_before_the_raise,
         stopped_majority_ends_the_lease_and_grants_nothing,
         exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down,
+        holder_behind_a_silent_server_is_not_ruled_out,
         lasting_split_is_an_error_and_not_contention,
         split_of_plain_sets_is_not_contention,
         unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it,
@@ -200,6 +201,21 @@ async fn holder_reports_an_extension_that_one_server_has_missed() {
     assert!(holder.remaining > Some(LONG_LEASE), "{holder:?}");
 }
 
+/// The holder reaches b and c, and the caller a and b.
+async fn holder_behind_a_silent_server_is_not_ruled_out() {
+    let servers = servers();
+    let [a, b, c] = &servers;
+    let [to_a, to_c] = [a, c].map(|server| Proxy::start(server.port()));
+    let holder = connect([to_a.port(), b.port(), c.port()]).await;
+    let caller = connect([a.port(), b.port(), to_c.port()]).await;
+    to_a.refuse();
+    to_c.refuse();
+
+    let _guard = holder.acquire(KEY, &PATIENT).await.expect("it has a majority");
+    let error = caller.try_acquire(KEY, &PATIENT).await.expect_err("it has none").to_string();
+    assert!(error.contains("may hold the lock through a server that did not reply"), "{error}");
+}
+
 async fn lasting_split_is_an_error_and_not_contention() {
     let servers = servers();
     let locks = manager(&servers).await;
@@ -210,7 +226,7 @@ async fn lasting_split_is_an_error_and_not_contention() {
     let error = locks.try_acquire(KEY, &PATIENT).await.expect_err("no one holds it");
     assert_eq!(start.elapsed(), ATTEMPT);
     assert!(
-        error.is_retryable() && error.to_string().contains("no caller has the lock on a majority"),
+        error.is_retryable() && error.to_string().contains("the record of a crashed process"),
         "{error}"
     );
     assert_eq!(locks.holder(KEY).await.expect("no failure"), None);

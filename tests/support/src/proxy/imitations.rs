@@ -27,7 +27,28 @@ const SERVERLESS: &str = "
     end
     return real.pcall(name, ...)";
 
+const ENTERPRISE: &str = "
+    if name == 'INFO' then
+      return {err = 'ERR This Redis command is not allowed from script'}
+    end
+    return real.pcall(name, ...)";
+
+const INFO_WITHOUT_LIMIT: &str =
+    "return (redis.call('INFO', 'memory'):gsub('maxmemory:', 'other:'))";
+
 impl Proxy {
+    /// Imitates Redis Cloud and Azure Managed Redis. A script cannot call `INFO`, and the plain command
+    /// does not report `maxmemory`.
+    #[must_use]
+    pub fn redis_enterprise(server: &RedisServer) -> Self {
+        Self::with_rule(server.port(), |command, _| match command {
+            [name, ..] if name == "INFO" => {
+                Verdict::Instead(["EVAL", INFO_WITHOUT_LIMIT, "0"].map(String::from).into())
+            }
+            _ => intercept_calls(command, ENTERPRISE),
+        })
+    }
+
     /// Imitates Dragonfly. `HELLO` without arguments switches to RESP2. Scripts get numbers from
     /// `ZSCORE` and `TIME`, and may access only the keys that they declare.
     #[must_use]

@@ -12,7 +12,24 @@ fn ignore(error: LockError) {
     drop(error);
 }
 
+fn die(error: LockError) -> ! {
+    panic!("{error}")
+}
+
+#[deny(unreachable_code)]
+#[cache_lock(prefix = "die", or_else = die)]
+async fn or_die() -> u8 {
+    1
+}
+
+#[deny(unreachable_code)]
+#[cache_lock(prefix = "die", on_drop = "finish", or_else = die)]
+async fn finish_or_die() -> impl Into<u8> + Send {
+    2_u8
+}
+
 async fn check() {
+    assert_eq!((or_die().await, finish_or_die().await.into()), (1, 2));
     nothing().await;
     let failed = tokio::spawn(async { LockManager::in_memory().scope(panics(1)).await });
     assert!(failed.await.unwrap_err().is_panic());

@@ -70,23 +70,34 @@ impl Capabilities {
             probed = self.probe_reply(connection).await?;
         }
 
+        let mut has_policy = false;
         match probed {
             Ok(Value::Array(values)) => {
                 self.note_rights(&values, server);
-                self.note_eviction(values.last(), server);
+                has_policy = self.note_policy_of_script(&values, server);
             }
             Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
-            // Such a server runs no script, but replies to `INFO`.
-            Err(error) if error.code() == Some("LOADING") => {
-                connection.send(cmd("INFO").arg("memory"));
-                let info = self.probe_reply(connection).await?;
-                self.note_eviction(info.as_ref().ok(), server);
-            }
             // Another error, such as BUSY, says nothing about rights.
             _ => {}
         }
 
+        // Some managed servers refuse `INFO` only in a script, and a loading server runs no script. A
+        // proxy that closes the connection at `HELLO` would do so at `INFO` too.
+        if !has_policy && !self.closes_at_hello.load(Relaxed) {
+            connection.send(cmd("INFO").arg("memory"));
+            match self.probe_reply(connection).await? {
+                Ok(info) => drop(self.note_policy(&info, server)),
+                Err(error) if error.code() == Some("NOPERM") => self.note_unreadable_policy(server),
+                // The server is busy, or has no such command.
+                Err(_) => {}
+            }
+        }
+
         Ok(refusal)
+    }
+
+    fn note_policy_of_script(&self, values: &[Value], server: &str) -> bool {
+        values.last().is_some_and(|info| self.note_policy(info, server))
     }
 
     /// The next reply, which may be a refusal. Fails if the connection has ended, and remembers
@@ -119,7 +130,7 @@ impl Capabilities {
         };
 
         if let Ok(Value::Array(values)) = &reply {
-            self.note_eviction(values.last(), server);
+            self.note_policy_of_script(values, server);
         }
         failure::refusal(reply).map(|_| true)
     }

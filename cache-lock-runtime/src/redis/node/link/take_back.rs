@@ -98,6 +98,9 @@ impl Link {
         let is_in_order = order == Order::Executed || order == Order::Behind(exchange.connection);
         let reply = exchange.reply.map_err(Failure::into_error);
         let mut outcomes = reply.and_then(|value| self.read_releases(&value, tokens.len(), false));
+        if outcomes.is_ok() {
+            self.repeat_after_pause(|| tokens.clone());
+        }
         if is_in_order && outcomes.is_ok() {
             return;
         }

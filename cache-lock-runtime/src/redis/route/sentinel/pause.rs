@@ -3,6 +3,9 @@
 //! After `SENTINEL FAILOVER`, the old primary accepts writes that the new one never gets, so a lock
 //! that it grants could be granted again. A sentinel announces the failover some ticks of its timer
 //! before it promotes a replica, which leaves time to replicate the locks from before the pause.
+//!
+//! Other writes are sent at once, since a failover that is stuck leaves the old primary in place, and
+//! their process may be gone by then. They are sent again when the pause ends.
 
 use std::{collections::BTreeSet, time::Duration};
 

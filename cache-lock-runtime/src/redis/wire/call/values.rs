@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Call, milliseconds};
+use super::{Call, InFailover, milliseconds};
 use crate::{
     redis::wire::script::{self, LuaScript},
     store::values::{Read, ValueName},
@@ -18,7 +18,7 @@ impl Call {
     ) -> Self {
         let mut call = Self::beside_lock(&script::RECORD, name);
         call.arg(token.as_str()).arg(milliseconds(lifetime)).arg(text);
-        Self { waits_for_failover: true, ..call.of_value(text.len()) }
+        Self { in_failover: InFailover::Unconfirmed, ..call.of_value(text.len()) }
     }
 
     /// Reads a value of up to `largest` bytes, or else its size.
@@ -52,7 +52,10 @@ impl Call {
     }
 
     pub(crate) fn invalidate(name: &ValueName) -> Self {
-        Self { waits_for_failover: true, ..Self::beside_lock(&script::INVALIDATE, name) }
+        Self {
+            in_failover: InFailover::Unconfirmed,
+            ..Self::beside_lock(&script::INVALIDATE, name)
+        }
     }
 
     pub(crate) fn announce(key: &LockKey) -> Self {
