@@ -1,5 +1,6 @@
 //! The values that all layers share.
 
+pub(crate) mod body_id;
 #[cfg(any(feature = "redis", feature = "serde"))]
 pub(crate) mod duration;
 pub(crate) mod ending;

@@ -22,7 +22,8 @@ impl LockError {
     /// the body has run in part.
     ///
     /// A call in a spawned task or in `spawn_blocking` is outside the body that has spawned it. If that
-    /// body passes such an error on, the error stays retryable.
+    /// body passes such an error on, the error stays retryable. It does so too in a term of `lead`, and
+    /// in a function that runs without its lock because of `when`.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         let is_passed_on = match self {

@@ -6,9 +6,7 @@
 use std::{
     cell::RefCell,
     mem,
-    num::NonZeroUsize,
     pin::{Pin, pin},
-    ptr::NonNull,
     rc::{Rc, Weak},
     sync::{Arc, OnceLock},
     task::{Context, Poll},
@@ -16,7 +14,10 @@ use std::{
 
 use super::manager_core::Core;
 use crate::{
-    types::{error::LockError, inner_calls::InnerCalls, key::LockKey, lease::Lease, options::Role},
+    types::{
+        body_id::BodyId, error::LockError, inner_calls::InnerCalls, key::LockKey, lease::Lease,
+        options::Role,
+    },
     util::task_stack::{self, TaskStack},
 };
 
@@ -32,7 +33,7 @@ thread_local! {
 /// Work that encloses the running code. Both kinds share a stack, so an acquisition reads only one.
 enum Frame {
     Body(Body),
-    LocalFlight { manager: u64, key: LockKey, address: NonZeroUsize },
+    LocalFlight { manager: u64, key: LockKey, body: BodyId },
 }
 
 impl Frame {
@@ -43,14 +44,13 @@ impl Frame {
         }
     }
 
-    /// An address that no other running body has. A leader's term has none, since it is a loop of jobs
-    /// that nothing retries as a whole.
-    fn identity(&self) -> Option<NonZeroUsize> {
+    /// A leader's term has no ID, since it is a loop of jobs that nothing retries as a whole.
+    fn id(&self) -> Option<BodyId> {
         match self {
-            Self::Body(Body { reentrant: Some(calls), .. }) => Some(address(&**calls)),
+            Self::Body(Body { reentrant: Some(calls), .. }) => Some(calls.body),
             Self::Body(Body { lease, .. }) if lease.settings.role == Role::Term => None,
-            Self::Body(Body { lease, .. }) => Some(address(&**lease)),
-            Self::LocalFlight { address, .. } => Some(*address),
+            Self::Body(Body { lease, .. }) => Some(lease.body),
+            Self::LocalFlight { body, .. } => Some(*body),
         }
     }
 
@@ -67,10 +67,6 @@ impl Frame {
             Self::LocalFlight { key, .. } => key,
         }
     }
-}
-
-fn address<T>(value: &T) -> NonZeroUsize {
-    NonNull::from(value).addr()
 }
 
 /// A body that is being polled under a lease.
@@ -165,15 +161,15 @@ pub(crate) fn poll_in<F: Future>(
     future.poll(context)
 }
 
-/// Polls a future as the computation of a single flight that has no lease. `key` must be the call's own,
-/// since its address identifies the computation.
+/// Polls a future as the computation of a single flight that has no lease.
 pub(crate) fn poll_in_local_flight<F: Future>(
     manager: u64,
     key: &LockKey,
+    body: BodyId,
     future: Pin<&mut F>,
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
-    let frame = Frame::LocalFlight { manager, key: key.clone(), address: address(key) };
+    let frame = Frame::LocalFlight { manager, key: key.clone(), body };
     let _pushed = task_stack::push(&FRAMES, [frame]);
     future.poll(context)
 }
@@ -200,13 +196,13 @@ pub(crate) fn is_enclosed(manager: u64) -> bool {
 }
 
 /// Identifies the innermost body or local single flight of any manager that encloses the caller.
-pub(crate) fn innermost() -> Option<NonZeroUsize> {
-    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::identity).next())
+pub(crate) fn innermost() -> Option<BodyId> {
+    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::id).next())
 }
 
 /// Whether the body that [`innermost`] has identified encloses the caller.
-pub(crate) fn is_inside(body: NonZeroUsize) -> bool {
-    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::identity).any(|it| it == body))
+pub(crate) fn is_inside(body: BodyId) -> bool {
+    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::id).any(|it| it == body))
 }
 
 /// The keys of `manager` that enclose the caller, the outermost first.

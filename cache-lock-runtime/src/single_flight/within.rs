@@ -9,6 +9,7 @@ use std::{
 
 use crate::{
     engine::{flights::FlightId, scope},
+    types::body_id::BodyId,
     util::task_stack::{self, TaskStack},
 };
 
@@ -20,11 +21,12 @@ thread_local! {
 pub(super) fn poll_in<F: Future>(
     manager: u64,
     id: &FlightId,
+    body: BodyId,
     computation: Pin<&mut F>,
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
     let _pushed = task_stack::push(&WITHIN, [(manager, id.clone())]);
-    scope::poll_in_local_flight(manager, &id.key, computation, context)
+    scope::poll_in_local_flight(manager, &id.key, body, computation, context)
 }
 
 /// Whether the running code is inside this flight, and so would wait for itself.

@@ -7,10 +7,12 @@
 
 use std::{fmt, mem, sync::Arc};
 
-use super::turns::Turns;
+use super::{body_id::BodyId, turns::Turns};
 use crate::util::mutex::Mutex;
 
 pub(crate) struct InnerCalls {
+    /// Identifies the body, if it is reentrant.
+    pub(crate) body: BodyId,
     /// The inner calls of this body's caller, if this body is itself reentrant and cancellable.
     /// When that caller ends, this body and its inner bodies are cancelled.
     outer: Option<Arc<InnerCalls>>,
@@ -33,12 +35,18 @@ pub(crate) struct Entered {
 
 impl InnerCalls {
     pub(crate) fn new(outer: Option<Arc<Self>>) -> Arc<Self> {
-        Arc::new(Self { outer, turns: Arc::default(), state: Mutex::default() })
+        Arc::new(Self {
+            body: BodyId::next(),
+            outer,
+            turns: Arc::default(),
+            state: Mutex::default(),
+        })
     }
 
     /// The calls of a task that may outlive this body. They take turns with this body's calls.
     pub(crate) fn branch(&self) -> Arc<Self> {
-        Arc::new(Self { outer: None, turns: Arc::clone(&self.turns), state: Mutex::default() })
+        let turns = Arc::clone(&self.turns);
+        Arc::new(Self { body: BodyId::next(), outer: None, turns, state: Mutex::default() })
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -1,7 +1,11 @@
 //! An error that arises inside a body reports that the body has run in part, since the body may
 //! pass it on.
 
-use std::{cell::Cell, ops::ControlFlow, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    ops::ControlFlow,
+    time::Duration,
+};
 
 use cache_lock::{
     LockError, LockManager, LockOptions, MemoryStore, SingleFlight, SingleFlightError, cache_lock,
@@ -18,6 +22,7 @@ simulated! {
         outage_has_taken_effect_only_inside_a_body,
         each_kind_of_body_counts,
         caller_that_retries_charges_once,
+        error_that_was_passed_on_is_not_retryable_in_a_later_body,
         nested_call_has_taken_effect_except_in_a_term,
         body_inside_a_term_counts,
         failure_of_a_guard_counts_inside_a_body;
@@ -175,6 +180,29 @@ async fn caller_that_retries_charges_once() {
     let result = retried(async || locks.run("card", &PATIENT, charge).await?).await;
     assert!(result.is_err_and(|error| error.is_contended()));
     assert_eq!((charges.get(), posts.get()), (1, 3));
+}
+
+/// A later body usually takes the memory of the one that has ended.
+async fn error_that_was_passed_on_is_not_retryable_in_a_later_body() {
+    let locks = LockManager::in_memory();
+    let _held = locks.acquire(KEY, &PATIENT).await.expect("it is free");
+    let local = SingleFlight::new().local();
+
+    let passed_on = RefCell::new(Vec::<LockError>::new());
+    let body = async || {
+        assert!(!passed_on.borrow().iter().any(LockError::is_retryable));
+
+        let error = post(&locks).await.expect_err("it is held");
+        assert!(error.is_retryable());
+        passed_on.borrow_mut().push(error);
+        Ok::<_, LockError>(())
+    };
+
+    for _ in 0..10 {
+        locks.run("card", &PATIENT, async |_| body().await).await.expect("it is free").expect("ok");
+        locks.single_flight("view", &local, body).await.expect("it runs");
+    }
+    assert_eq!(passed_on.borrow().len(), 20);
 }
 
 async fn in_term<T>(locks: &LockManager, key: &str, term: impl AsyncFn() -> T) -> T {

@@ -28,6 +28,7 @@ simulated! {
         reader_leader_and_cancel_are_dropped,
         request_that_only_waits_is_dropped_at_once,
         loop_of_calls_ends_with_its_running_bodies,
+        dropped_request_starts_no_group,
         running_body_may_make_further_calls,
         body_that_depends_on_a_new_call_finishes,
         overlapping_long_bodies_end_uncut,
@@ -229,6 +230,22 @@ async fn loop_of_calls_ends_with_its_running_bodies(store: TestStore) {
     }
 
     shop.disconnect(async |shop| while shop.buy(1).await.is_ok() {}).await;
+    sleep(SECOND).await;
+    assert_eq!(shop.take_writes(), ["stock", "order"]);
+}
+
+async fn dropped_request_starts_no_group(store: TestStore) {
+    let shop = Shop::open(&store).await;
+
+    shop.disconnect(async |shop| {
+        let late = async {
+            sleep(ms(70)).await;
+            shop.clone().buy_all(vec![1]).await
+        };
+        tokio::join!(shop.buy(2), late)
+    })
+    .await;
+
     sleep(SECOND).await;
     assert_eq!(shop.take_writes(), ["stock", "order"]);
 }
