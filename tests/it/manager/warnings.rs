@@ -19,6 +19,7 @@ simulated! {
         harmless_or_intended_drop_is_not_reported,
         eviction_is_reported_once,
         probe_works_without_info,
+        unreadable_policy_is_reported_only_by_a_running_manager_that_relies_on_it,
         server_that_cannot_evict_is_not_reported;
 }
 
@@ -134,6 +135,21 @@ async fn eviction_is_reported_once() {
 
     server.restart(Data::Keep);
     release(locks.lock("job").await.expect("it reconnects")).await;
+    assert_eq!(warnings(&log, "eviction").len(), 1);
+}
+
+async fn unreadable_policy_is_reported_only_by_a_running_manager_that_relies_on_it() {
+    let log = Log::record();
+    let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
+    let url = server.url_of_user("app");
+    let running = LockManager::connect(&url).await.expect("it runs");
+
+    server.cli(&["ACL", "SETUSER", "app", "-info"]);
+    LockManager::builder().allow_eviction(true).connect(&url).await.expect("it is allowed");
+    assert_eq!(warnings(&log, "eviction").len(), 0);
+
+    server.cli(&["CLIENT", "KILL", "USER", "app"]);
+    release(running.lock("job").await.expect("it reconnects")).await;
     assert_eq!(warnings(&log, "eviction").len(), 1);
 }
 

@@ -21,7 +21,8 @@ simulated! {
         short_lease_records_through_a_stuck_failover,
         releases_reach_the_new_primary,
         delay_that_ends_in_the_pause_frees_the_new_primary,
-        caller_waits_until_the_new_primary_has_its_record;
+        caller_waits_until_the_new_primary_has_its_record,
+        shutdown_in_the_pause_leaves_the_record_on_the_new_primary;
 }
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -152,4 +153,23 @@ async fn caller_waits_until_the_new_primary_has_its_record() {
         service.switch().await;
     };
     tokio::join!(biased; payment, failover);
+}
+
+async fn shutdown_in_the_pause_leaves_the_record_on_the_new_primary() {
+    let service = Service::start();
+    let locks = service.manager().await;
+
+    let shutdown = async {
+        sleep(ms(150)).await;
+        timeout(SECOND, locks.shutdown()).await.expect("it ends with the pause");
+    };
+    let failover = async {
+        service.begin_soon().await;
+        sleep(ms(600)).await;
+        service.switch().await;
+    };
+    tokio::join!(biased; pay(&locks, PATIENT), shutdown, failover);
+
+    assert_eq!(service.new.cli(&["GET", RECORD]), "1");
+    assert_eq!(service.new.cli(&["EXISTS", "pay"]), "0");
 }

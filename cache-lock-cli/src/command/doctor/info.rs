@@ -26,6 +26,7 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
             version(&info, report);
             activity(&info, report);
             memory(&info, report);
+            policy(&info, report);
             evictions(&info, report);
             persistence(&info, report);
             if !server.is_replica {
@@ -34,11 +35,20 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
             connections(&info, report);
         }
         Err(error) => {
-            if matches!(&error, Error::Server(error) if error.kind() == BackendErrorKind::Denied) {
-                report.find(Problem::UnknownEviction, "the user may not read the eviction policy");
-            }
+            check_policy_alone(server, report).await;
             report.miss("memory, persistence, replication and connections, by INFO", error)
         }
+    }
+}
+
+/// Sends what a manager sends, for a user who may not run all of `INFO`.
+pub(super) async fn check_policy_alone(server: &ServerHandle, report: &mut Report) {
+    match query::<InfoDict>(server, command(&["INFO", "memory"])).await {
+        Ok(info) => policy(&info, report),
+        Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
+            report.find(Problem::UnknownEviction, "the user may not read the eviction policy");
+        }
+        Err(_) => {}
     }
 }
 
@@ -111,7 +121,7 @@ fn memory(info: &InfoDict, report: &mut Report) {
     }
 }
 
-fn evictions(info: &InfoDict, report: &mut Report) {
+fn policy(info: &InfoDict, report: &mut Report) {
     // Some managed servers have a limit, but do not report it.
     let may_have_limit = info.get::<u64>("maxmemory") != Some(0);
     let policy = required::<String>(info, "maxmemory_policy", "the eviction policy", report);
@@ -119,7 +129,9 @@ fn evictions(info: &InfoDict, report: &mut Report) {
         let fact = format!("the server may evict held locks (`maxmemory-policy {policy}`)");
         report.find(Problem::Eviction, fact);
     }
+}
 
+fn evictions(info: &InfoDict, report: &mut Report) {
     if let Some(evicted) = required::<u64>(info, "evicted_keys", "past evictions", report) {
         report.figure("evicted_keys", evicted);
         if evicted > 0 {

@@ -6,7 +6,10 @@ use cache_lock::{LockManager, private::records::ServerHandle};
 use redis::InfoDict;
 
 use super::{clock, info, keys, problem::Problem, report::Report, settings, trial};
-use crate::command::client::{command, query};
+use crate::{
+    command::client::{command, query},
+    error::Error,
+};
 
 pub(super) async fn check(
     locks: &LockManager,
@@ -95,6 +98,9 @@ async fn is_ready(
     let info = match query::<InfoDict>(server, command(&["INFO"])).await {
         Ok(info) => info,
         Err(error) => {
+            if matches!(&error, Error::Server(error) if !error.is_transient()) {
+                info::check_policy_alone(server, report).await;
+            }
             report.find(Problem::QuorumServer, error.to_string());
             return None;
         }

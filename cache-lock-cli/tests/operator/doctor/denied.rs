@@ -146,3 +146,22 @@ fn denied_namespace_is_an_error() {
         assert!(denied.code == Some(1) && denied.stdout.contains("`~shpo:*`"), "{denied:?}");
     }
 }
+
+/// `exec` connects as a manager does.
+#[test]
+fn doctor_finds_an_unreadable_policy_where_a_manager_does() {
+    let servers = [(); 3].map(|()| sound().start());
+    let quorum = as_user(&quorum_url(servers.each_ref().map(RedisServer::port), "0"));
+    let single = as_user(&servers[0].url());
+    for server in &servers {
+        set_user(server, ALL_RIGHTS);
+    }
+
+    for (url, rule, is_refused) in
+        [(&quorum, "-info", true), (&single, "-info", true), (&single, "-info +info|memory", false)]
+    {
+        set_user(&servers[0], &format!("{ALL_RIGHTS} {rule}"));
+        assert_eq!(remarks(url).contains("\"unknown-eviction\""), is_refused, "{url} {rule}");
+        assert_eq!(json(url, &["exec", "job", "true"]).0 != Some(0), is_refused, "{url} {rule}");
+    }
+}

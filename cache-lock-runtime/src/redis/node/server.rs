@@ -216,8 +216,11 @@ impl Server {
             attempts.push(self.connect_to_primary());
             let next = (Instant::now() + wait).min(end);
             if let Ok(Some(result)) = timeout_at(next, attempts.next()).await {
-                if result.is_ok() && !self.settings.allows_eviction {
+                if result.is_ok() && self.settings.refuses_eviction() {
                     self.capabilities.check_eviction_at_first()?;
+                }
+                if result.is_ok() && !self.settings.allows_eviction {
+                    self.capabilities.warn_of_unreadable_policy(self.name());
                 }
                 return result;
             }
@@ -323,7 +326,7 @@ impl Server {
     async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
         let Capabilities { closed_at_probe, closes_at_hello, is_accepted, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
-        let mut needs_policy = !self.settings.allows_eviction && !is_accepted.load(Relaxed);
+        let mut needs_policy = self.settings.refuses_eviction() && !is_accepted.load(Relaxed);
         let mut has_server = false;
 
         loop {

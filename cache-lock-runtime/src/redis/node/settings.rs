@@ -37,13 +37,19 @@ pub(crate) struct RedisSettings {
     pub(crate) fence_lifetime: Duration,
     /// For a quorum. `None` leaves it to the URL.
     pub(crate) restart_wait: Option<Duration>,
-    /// A connection to a server that evicts is accepted.
+    /// The user accepts a server that may evict.
     pub(crate) allows_eviction: bool,
+    /// `connect` checks the eviction policy, so no connection needs to.
+    pub(crate) is_checked_by_connect: bool,
     /// It precedes each key that reaches the store, and the log leaves it out.
     pub(crate) namespace: Namespace,
 }
 
 impl RedisSettings {
+    pub(super) fn refuses_eviction(&self) -> bool {
+        !self.allows_eviction && !self.is_checked_by_connect
+    }
+
     pub(crate) fn has_tls(&self) -> bool {
         #[cfg(feature = "tls-no-provider")]
         return self.tls.is_some();
@@ -77,6 +83,7 @@ impl Default for RedisSettings {
             replicas: 0,
             restart_wait: None,
             allows_eviction: false,
+            is_checked_by_connect: false,
             namespace: Namespace::default(),
             // A longer lifetime takes more of the server's memory, and a shorter one tolerates a
             // smaller step back of its clock.

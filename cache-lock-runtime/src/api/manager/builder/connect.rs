@@ -106,7 +106,7 @@ impl LockManagerBuilder {
         let allows_eviction = self.allows_eviction(target)?;
 
         // This call checks all servers at once. One that joins a cluster later only causes a warning.
-        self.redis.allows_eviction = true;
+        self.redis.is_checked_by_connect = true;
         let core = Arc::new(self.build_on_redis(target)?);
 
         let error = |error| LockError::connect(&core.backend.name, error);

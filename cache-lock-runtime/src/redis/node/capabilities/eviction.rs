@@ -55,12 +55,8 @@ impl Capabilities {
         has_policy
     }
 
-    pub(super) fn note_unreadable_policy(&self, server: &str) {
+    pub(super) fn note_unreadable_policy(&self) {
         *self.eviction.lock() = Some(Eviction::Unreadable);
-
-        if self.eviction_warning.admit() {
-            log::warn!(warning = warning::EVICTION, server, "{UNREADABLE}");
-        }
     }
 
     pub(crate) fn check_eviction(&self) -> Result<(), BackendError> {
@@ -77,12 +73,19 @@ impl Capabilities {
     }
 
     /// Refuses each new connection until one has found no eviction. A later change of the policy
-    /// must not stop a running fleet.
+    /// or the ACL must not stop a running fleet.
     pub(in crate::redis::node) fn check_eviction_at_first(&self) -> Result<(), BackendError> {
         if !self.is_accepted.load(Relaxed) {
             self.check_eviction().inspect_err(|_| self.has_probed_shard.store(false, Relaxed))?;
             self.is_accepted.store(true, Relaxed);
         }
         Ok(())
+    }
+
+    pub(in crate::redis::node) fn warn_of_unreadable_policy(&self, server: &str) {
+        let is_unreadable = matches!(*self.eviction.lock(), Some(Eviction::Unreadable));
+        if is_unreadable && self.eviction_warning.admit() {
+            log::warn!(warning = warning::EVICTION, server, "{UNREADABLE}");
+        }
     }
 }

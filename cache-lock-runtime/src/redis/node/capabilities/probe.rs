@@ -87,7 +87,7 @@ impl Capabilities {
             connection.send(cmd("INFO").arg("memory"));
             match self.probe_reply(connection).await? {
                 Ok(info) => drop(self.note_policy(&info, server)),
-                Err(error) if error.code() == Some("NOPERM") => self.note_unreadable_policy(server),
+                Err(error) if error.code() == Some("NOPERM") => self.note_unreadable_policy(),
                 // The server is busy, or has no such command.
                 Err(_) => {}
             }
