@@ -27,6 +27,8 @@ use crate::{
 };
 
 mod error;
+#[cfg(feature = "serde")]
+mod handover;
 mod invalidate;
 mod lead;
 mod options;

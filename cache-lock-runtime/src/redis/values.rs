@@ -19,7 +19,10 @@ use redis::Value;
 
 use super::{
     RedisStore,
-    node::{failure::unexpected, link::BULK_BYTES},
+    node::{
+        failure::unexpected,
+        link::{LARGEST_WINDOW, SMALLEST_WINDOW},
+    },
     wire::{call::Call, cluster::slot_of, reply},
 };
 use crate::{
@@ -41,16 +44,15 @@ const USUAL_LIMIT: usize = 16 * 1024;
 /// The lowest limit of further reads.
 const LOWEST_LIMIT: usize = 256;
 /// The highest limit of a read in a large crowd, and in a small one. With more, a few large values of
-/// a prefix would leave room for too few reads of its small ones, and of missing ones.
+/// a prefix would leave room for too few reads of its small ones, and of missing ones. Between those
+/// limits, the running reads share the largest window.
 const HIGHEST_LIMITS: (usize, usize) = (4 * 1024, 64 * 1024);
-/// Between those, the running reads share this many bytes, which take four round trips.
-const SHARED_BYTES: usize = 4 * BULK_BYTES;
-/// This many reads with the usual limit take a quarter of the link's bytes.
+/// This many reads with the usual limit take a quarter of the smallest window.
 const FEW_READS: usize = 4;
 
 /// A plain `GET` counts as this many bytes until its reply, even if its caller has gone. So at most
 /// two values of any size are ahead of a renewal, and other reads still have room beside one.
-const UNKNOWN_SIZE: usize = BULK_BYTES / 2;
+const UNKNOWN_SIZE: usize = SMALLEST_WINDOW / 2;
 
 /// What `PTTL` returns for a key without an expiry.
 const NO_EXPIRY: Value = Value::Int(-1);
@@ -90,8 +92,9 @@ impl RunningRead<'_> {
     fn method(&self, read: Read<'_>) -> Method {
         let size = self.size.load(Relaxed);
         let lowest = if self.others < FEW_READS { USUAL_LIMIT } else { LOWEST_LIMIT };
-        let highest = (SHARED_BYTES / (self.others + 1)).clamp(HIGHEST_LIMITS.0, HIGHEST_LIMITS.1);
-        let limit = (size + size / 4).clamp(lowest, highest);
+        let highest =
+            (LARGEST_WINDOW / (self.others + 1)).clamp(HIGHEST_LIMITS.0, HIGHEST_LIMITS.1);
+        let limit = (size + size / 2).clamp(lowest, highest);
 
         let lacks_range = self.reads.lacks_range.load(Relaxed);
         let is_large = size > if lacks_range { USUAL_LIMIT / 2 } else { highest };
@@ -101,20 +104,17 @@ impl RunningRead<'_> {
             Method::Script(lowest)
         } else if self.others == 0 && is_large {
             Method::Get
-        } else if size == 0 || size > highest {
-            // A larger value takes a second request, so the first need not make room for it.
-            Method::Script(lowest)
-        } else if lacks_range {
+        } else if size == 0 || size > highest || lacks_range {
             Method::Script(limit)
         } else {
             Method::Range(limit)
         }
     }
 
-    /// The figure falls gradually, since a prefix may have a few large values among small ones.
+    /// The figure falls slowly, since a prefix may have a few large values among small ones.
     fn found(&self, size: usize) {
         let earlier = self.size.load(Relaxed);
-        self.size.store(size.max(earlier - earlier / 8), Relaxed);
+        self.size.store(size.max(earlier - earlier.div_ceil(128)), Relaxed);
     }
 }
 

@@ -8,7 +8,7 @@ use cache_lock::{
 };
 use futures_util::future::join_all;
 use test_support::{Cluster, Fault, Proxy, RedisServer};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Failed, HOUR, Work, call, is_contended};
 use crate::common::{
@@ -35,6 +35,8 @@ simulated! {
         lost_lock_is_still_an_error,
         process_computes_once_beside_a_holder_that_does_not_finish,
         waiter_behind_a_hung_computation_gets_contended,
+        waiters_get_the_record_of_a_slow_holder,
+        views_are_served_in_a_lasting_overload,
         burst_is_no_outage,
         flight_computes_during_and_after_a_drain,
         caller_that_joins_late_gets_a_new_unrecordable_value,
@@ -288,6 +290,54 @@ async fn waiter_behind_a_hung_computation_gets_contended() {
         assert_within(start.elapsed(), TIMEOUT * 2..=TIMEOUT * 2 + ms(10));
         assert_eq!(work.begun(), 1);
     }
+}
+
+/// This process gives up on the lock after 2 s, and its own computation ends after 7 s.
+async fn waiters_get_the_record_of_a_slow_holder() {
+    let store = TestStore::redis();
+    let (locks, other) = (store.manager().await, store.manager().await);
+    let start = Instant::now();
+
+    let view = async |locks: &LockManager, at: u64, computed: usize| {
+        sleep(ms(at)).await;
+        let compute = async || {
+            sleep(ms(5000)).await;
+            Ok::<_, Failed>(computed)
+        };
+        (locks.single_flight("room", &CACHE, compute).await.ok(), start.elapsed())
+    };
+
+    let waiters = join_all((15..70).map(|tenth| view(&locks, tenth * 100, 3)));
+    let (holder, leader, waiters) = tokio::join!(view(&other, 0, 1), view(&locks, 50, 2), waiters);
+    assert_eq!((holder.0, leader.0), (Some(1), Some(2)));
+
+    for ((value, ended), tenth) in waiters.into_iter().zip(15..) {
+        assert_eq!(value, Some(1), "the call at {tenth}00 ms");
+        assert!(ended <= ms(5120).max(ms(tenth * 100 + 20)), "{tenth}00 ms: {ended:?}");
+    }
+}
+
+/// The views ask for four times what the link carries, and a client waits for 1.5 s.
+async fn views_are_served_in_a_lasting_overload() {
+    let server = RedisServer::start();
+    let view = async |locks: &LockManager, page: u64| {
+        let compute = async || Ok::<_, Failed>("x".repeat(80_000));
+        locks.single_flight(format!("page:{page}"), &CACHE, compute).await.is_ok()
+    };
+
+    let writer = LockManager::connect(&server.url()).await.expect("it runs");
+    join_all((0..480).map(|page| view(&writer, page))).await;
+
+    let link = Proxy::with_bandwidth(server.port(), 800_000);
+    let locks = connect_through(&server, &link).await;
+    let client = async |page| {
+        sleep(ms(25 * page)).await;
+        timeout(ms(1500), view(&locks, page)).await == Ok(true)
+    };
+
+    let outcomes = join_all((0..480).map(client)).await;
+    let served = outcomes[160..].iter().filter(|&&is_served| is_served).count();
+    assert!(served >= 300, "{served} of 320");
 }
 
 /// The values need 4 s on this link, which is several attempts.

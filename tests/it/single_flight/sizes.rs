@@ -1,12 +1,13 @@
 //! Values of any size are read in few round trips, and delay no renewal.
 
-use std::time::Duration;
+use std::{ops::Range, pin::pin, time::Duration};
 
 use cache_lock::{LockGuard, LockManager, SingleFlight, single_flight::Recorded};
-use test_support::{Proxy, RedisServer, Verdict};
+use futures_util::future::{join_all, select};
+use test_support::{Direction, Fault, Proxy, RedisServer, Verdict};
 use tokio::{
     task::JoinSet,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::common::{
@@ -21,9 +22,13 @@ simulated! {
         values_that_have_grown_delay_no_renewal,
         cancelled_reads_delay_no_renewal,
         readers_on_a_slow_link_cost_no_lease,
+        default_lease_survives_a_sudden_fall_of_the_bandwidth,
+        burst_of_large_reads_leaves_few_replies_on_the_server,
         lagging_replica_repeats_no_work,
         known_size_takes_one_round_trip,
         many_small_values_take_few_round_trips,
+        repeated_burst_takes_one_round_trip,
+        hits_of_mixed_sizes_take_one_request,
         one_large_value_does_not_slow_its_prefix,
         hit_behind_another_read_outlasts_a_short_timeout,
         user_with_the_minimal_rights_reads_each_size,
@@ -120,25 +125,83 @@ async fn cancelled_reads_delay_no_renewal() {
     assert_still_held(guard).await;
 }
 
-async fn readers_on_a_slow_link_cost_no_lease() {
-    let server = RedisServer::start();
-    let writer = connect(&server, server.port()).await;
-    for_each(0..40, |page| write(writer.clone(), page, 60_000)).await;
-
-    let link = Proxy::with_bandwidth(server.port(), 800_000);
-    let locks = connect(&server, link.port()).await;
-    let guard = locks.acquire("room", &PATIENT.expire(ms(2000))).await.expect("it is free");
-
-    for_each(0..40, |page| {
+async fn read_repeatedly(locks: &LockManager, pages: Range<usize>, size: usize, times: usize) {
+    for_each(pages, |page| {
         let locks = locks.clone();
         async move {
-            for _ in 0..4 {
-                read(locks.clone(), page, 60_000).await;
+            for _ in 0..times {
+                read(locks.clone(), page, size).await;
             }
         }
     })
     .await;
-    assert_still_held(guard).await;
+}
+
+/// Small hits hardly wait even on such a link, which must not let more of the large ones through.
+async fn readers_on_a_slow_link_cost_no_lease() {
+    let server = RedisServer::start();
+    let writer = connect(&server, server.port()).await;
+    for_each(0..40, |page| write(writer.clone(), page, 60_000)).await;
+    for_each(40..240, |page| write(writer.clone(), page, 10)).await;
+
+    for small_hits in [0, 20] {
+        let link = Proxy::with_bandwidth(server.port(), 800_000);
+        let locks = connect(&server, link.port()).await;
+        let guard = locks.acquire("room", &PATIENT.expire(ms(2000))).await.expect("it is free");
+
+        read_repeatedly(&locks, 40..240, 10, small_hits).await;
+        read_repeatedly(&locks, 0..40, 60_000, 4).await;
+        assert_still_held(guard).await;
+    }
+}
+
+/// The window is at its largest, and the server has yet to learn the script of a renewal.
+async fn default_lease_survives_a_sudden_fall_of_the_bandwidth() {
+    for fall in [1, 5, 9] {
+        let server = RedisServer::start();
+        let link = Proxy::with_latency(server.port(), ms(1));
+        let locks = connect(&server, link.port()).await;
+        for_each(0..200, |page| write(locks.clone(), page, 60_000)).await;
+        read_repeatedly(&locks, 0..200, 60_000, 2).await;
+
+        // The first renewal comes just after the fall.
+        let guard = locks.lock("room").await.expect("it is free");
+        sleep(ms(3200)).await;
+
+        let options = RECORDED.lock(PATIENT.timeout(ms(2000)));
+        let reader = async |page| {
+            let compute = async || Err::<String, _>("it is recorded");
+            loop {
+                // A few calls time out.
+                let _ = locks.single_flight(format!("page:{page}"), &options, compute).await;
+            }
+        };
+        let slow_down = async {
+            sleep(ms(fall)).await;
+            link.set_bandwidth(800_000);
+
+            for _ in 0..150 {
+                sleep(ms(100)).await;
+                assert!(guard.remaining() > ms(1000), "after a fall at {fall} ms");
+            }
+        };
+
+        select(pin!(join_all((0..200).map(reader))), pin!(slow_down)).await;
+    }
+}
+
+/// The server keeps each reply until it has been sent.
+async fn burst_of_large_reads_leaves_few_replies_on_the_server() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ms(1));
+    let locks = connect(&server, link.port()).await;
+    for_each(0..200, |page| write(locks.clone(), page, 900_000)).await;
+    read_repeatedly(&locks, 0..20, 900_000, 3).await;
+
+    link.set(Direction::Replies, Fault::Hold);
+    let before = server.calls("get");
+    let _ = timeout(ms(500), read_repeatedly(&locks, 0..200, 900_000, 1)).await;
+    assert!((server.calls("get") - before) * 900_000 <= 10_000_000);
 }
 
 async fn lagging_replica_repeats_no_work() {
@@ -192,6 +255,45 @@ async fn many_small_values_take_few_round_trips() {
     assert!(taken <= 3, "{taken}");
 }
 
+async fn repeated_burst_takes_one_round_trip() {
+    for (size, callers) in [(30_000, 16), (5000, 100)] {
+        let server = RedisServer::start();
+        let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+        let locks = connect(&server, link.port()).await;
+        for_each(0..callers, |page| write(locks.clone(), page, size)).await;
+        read_repeatedly(&locks, 0..callers, size, 2).await;
+
+        let hits = read_repeatedly(&locks, 0..callers, size, 1);
+        assert_eq!(round_trips(hits).await, 1, "{callers} of {size} bytes");
+    }
+}
+
+/// The sizes are log-uniform from 200 B to 50 KB, and in no order.
+async fn hits_of_mixed_sizes_take_one_request() {
+    let size = |page: usize| (200.0 * 250_f64.powf((page * 37 % 128) as f64 / 127.0)) as usize;
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+    let locks = connect(&server, link.port()).await;
+    for_each(0..128, |page| write(locks.clone(), page, size(page))).await;
+
+    let views = || {
+        for_each(0..32, |caller| {
+            let locks = locks.clone();
+            async move {
+                for page in (0..20).map(|view| (caller + view * 32) % 128) {
+                    read(locks.clone(), page, size(page)).await;
+                }
+            }
+        })
+    };
+    views().await;
+
+    let before = link.commands();
+    views().await;
+    let requests = link.commands() - before;
+    assert!(requests <= 700, "640 hits took {requests} requests");
+}
+
 async fn one_large_value_does_not_slow_its_prefix() {
     let server = RedisServer::start();
     let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
@@ -214,7 +316,7 @@ async fn hit_behind_another_read_outlasts_a_short_timeout() {
     let options = RECORDED.lock(PATIENT.timeout(ROUND_TRIP * 3 / 2));
     let hit =
         || locks.single_flight("page:0", &options, async || Err::<String, _>("it is recorded"));
-    let hits = futures_util::future::join_all((0..3).map(|_| hit())).await;
+    let hits = join_all((0..3).map(|_| hit())).await;
     assert!(hits.iter().all(Result::is_ok), "{hits:?}");
 }
 

@@ -141,17 +141,25 @@ impl Proxy {
     /// at once, whereas [`Fault::Delay`] forwards one chunk at a time.
     #[must_use]
     pub fn with_latency(target: u16, latency: Duration) -> Self {
-        Self::listen(0, target, Some(Layer::Path(Path { latency, bytes_per_second: 0 })))
+        Self::listen(0, target, Some(Layer::Path(Path { latency, ..Path::default() })))
     }
 
     /// Starts a proxy that limits the bandwidth of each direction of each connection.
     #[must_use]
     pub fn with_bandwidth(target: u16, bytes_per_second: u64) -> Self {
-        Self::listen(
-            0,
-            target,
-            Some(Layer::Path(Path { latency: Duration::ZERO, bytes_per_second })),
-        )
+        let proxy = Self::with_latency(target, Duration::ZERO);
+        proxy.set_bandwidth(bytes_per_second);
+        proxy
+    }
+
+    /// Changes the bandwidth, also of the open connections.
+    ///
+    /// # Panics
+    ///
+    /// Unless the proxy was started with a latency or a bandwidth.
+    pub fn set_bandwidth(&self, bytes_per_second: u64) {
+        let Some(Layer::Path(path)) = &self.shared.layer else { panic!("it simulates no path") };
+        path.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
     }
 
     fn listen(port: u16, target: u16, layer: Option<Layer>) -> Self {

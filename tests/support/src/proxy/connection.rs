@@ -55,7 +55,7 @@ impl Shared {
                 self.forward(rule.commands(from), connection, direction);
             }
             Some(Layer::Path(path)) => std::thread::scope(|scope| {
-                self.forward(path.delay(scope, chunks(from)), connection, direction);
+                self.forward(path.clone().delay(scope, chunks(from)), connection, direction);
             }),
             _ => self.forward(chunks(from), connection, direction),
         }

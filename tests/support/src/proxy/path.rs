@@ -1,20 +1,22 @@
 //! Simulates the latency and the bandwidth of a network path.
 
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
 /// The properties of each direction of each connection.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Path {
     pub(super) latency: Duration,
     /// 0 means no limit.
-    pub(super) bytes_per_second: u64,
+    pub(super) bytes_per_second: Arc<AtomicU64>,
 }
 
 impl Path {
-    pub(super) fn time_to_send(self, chunk: &[u8]) -> Duration {
-        let micros = (chunk.len() as u64 * 1_000_000).checked_div(self.bytes_per_second);
+    pub(super) fn time_to_send(&self, chunk: &[u8]) -> Duration {
+        let micros =
+            (chunk.len() as u64 * 1_000_000).checked_div(self.bytes_per_second.load(Relaxed));
         Duration::from_micros(micros.unwrap_or(0))
     }
 

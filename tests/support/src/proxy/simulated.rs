@@ -174,8 +174,8 @@ impl Shared {
     }
 
     fn path(&self) -> Path {
-        match self.layer {
-            Some(Layer::Path(path)) => path,
+        match &self.layer {
+            Some(Layer::Path(path)) => path.clone(),
             _ => Path::default(),
         }
     }
