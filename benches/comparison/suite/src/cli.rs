@@ -21,7 +21,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "WORKLOAD")]
     pub(crate) only: Vec<Workload>,
     /// Times the features that no workload has, each beside hand-written code, and writes
-    /// benchmarks/features.md. It takes about five minutes
+    /// benchmarks/features.md. It takes about ten minutes
     #[arg(long, conflicts_with_all = ["only", "implementation", "json"])]
     pub(crate) each_feature: bool,
     /// With --each-feature, times only the cases whose name contains this text, and writes no docs

@@ -1,9 +1,11 @@
 //! Times each feature that no workload has, beside what a user would write by hand.
 
 mod builds;
+mod cache;
 mod command;
 mod locks;
 mod shares;
+pub(crate) mod stampede;
 mod values;
 
 use std::{
@@ -16,7 +18,8 @@ use redis::{Client, IntoConnectionInfo as _, aio::MultiplexedConnection, io::tcp
 use test_support::{Proxy, RedisServer};
 use tokio::task::JoinSet;
 
-use crate::{Error, cli::Options, run::median};
+pub(crate) use self::{cache::CacheRow, stampede::Stampede};
+use crate::{Error, builder, cli::Options, run::median};
 
 /// How long the callers of one side run in a round.
 const ROUND: Duration = Duration::from_millis(100);
@@ -33,14 +36,21 @@ pub(crate) struct Row {
     pub(crate) away: Option<Times>,
 }
 
-/// The microseconds of one call.
+/// The medians of both sides. In a [`Row`], they are the microseconds of one call.
 #[derive(Debug)]
 pub(crate) struct Times {
     pub(crate) ours: f64,
     pub(crate) baseline: f64,
 }
 
-pub(crate) async fn measure(options: &Options) -> Result<Vec<Row>, Error> {
+#[derive(Debug)]
+pub(crate) struct Results {
+    pub(crate) rows: Vec<Row>,
+    pub(crate) cache: Vec<CacheRow>,
+    pub(crate) stampede: Option<Stampede>,
+}
+
+pub(crate) async fn measure(options: &Options) -> Result<Results, Error> {
     let mut bench = Bench { options, rows: Vec::new() };
 
     values::measure(&mut bench).await?;
@@ -48,7 +58,10 @@ pub(crate) async fn measure(options: &Options) -> Result<Vec<Row>, Error> {
     locks::measure(&mut bench).await?;
     command::measure(&mut bench).await?;
     builds::measure(&mut bench).await?;
-    Ok(bench.rows)
+
+    let cache = cache::measure(&bench).await?;
+    let stampede = stampede::measure(&bench).await?;
+    Ok(Results { rows: bench.rows, cache, stampede })
 }
 
 /// The connections of both sides to one server.
@@ -65,7 +78,7 @@ impl Clients {
         let client = Client::open((&*url).into_connection_info()?.set_tcp_settings(without_delay))?;
 
         let redis = client.get_multiplexed_async_connection().await?;
-        Ok(Arc::new(Self { locks: LockManager::connect(&url).await?, url, client, redis }))
+        Ok(Arc::new(Self { locks: builder().connect(&url).await?, url, client, redis }))
     }
 }
 

@@ -207,6 +207,9 @@ impl Kind {
         match self {
             Self::Peer(Peer::RedisLock, _) => format!("redlock:{name}"),
             Self::Peer(Peer::DistributedLock, _) => format!("distributed-lock:{name}"),
+            Self::CacheLock { .. } | Self::Unfenced | Self::Retained | Self::FairLock => {
+                format!("{}:{name}", crate::NAMESPACE)
+            }
             _ => name.to_owned(),
         }
     }

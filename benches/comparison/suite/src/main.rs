@@ -19,17 +19,25 @@ mod workload;
 
 use std::{process::ExitCode, sync::LazyLock};
 
+use cache_lock::{LockManager, LockManagerBuilder};
 use clap::Parser;
 
 use crate::{cli::Options, section::SocketDirectory};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
+/// The manual advises a namespace, and it costs time, so each manager has one.
+const NAMESPACE: &str = "locks";
+
+fn builder() -> LockManagerBuilder {
+    LockManager::builder().namespace(NAMESPACE)
+}
+
 fn main() -> ExitCode {
-    let outcome = if std::env::args().nth(1).is_some_and(|argument| argument == worker::ARGUMENT) {
-        worker::main()
-    } else {
-        benchmark(&Options::parse())
+    let outcome = match std::env::args().nth(1).as_deref() {
+        Some(worker::ARGUMENT) => worker::main(),
+        Some(features::stampede::ARGUMENT) => features::stampede::work(),
+        _ => benchmark(&Options::parse()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -45,8 +53,8 @@ fn benchmark(options: &Options) -> Result<(), Error> {
 
     if options.each_feature {
         let runtime = tokio::runtime::Runtime::new()?;
-        let rows = runtime.block_on(features::measure(options))?;
-        return report::features::write(options, &rows);
+        let results = runtime.block_on(features::measure(options))?;
+        return report::features::write(options, &results);
     }
 
     let sockets = SocketDirectory::new()?;

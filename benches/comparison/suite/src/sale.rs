@@ -7,7 +7,6 @@ mod stock;
 
 use std::{future::pending, sync::Arc, thread, time::Duration};
 
-use cache_lock::LockManager;
 use mongodb::Client;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -57,7 +56,7 @@ pub(crate) async fn serve(
     mongodb: &str,
     mut signals: UnboundedReceiver<()>,
 ) -> Result<(), Error> {
-    let locks = LockManager::connect(redis).await?;
+    let locks = crate::builder().connect(redis).await?;
     let db = Client::with_uri_str(mongodb).await?.database(DATABASE);
     let runtimes = match part.layout {
         Layout::Runtimes(count) => (0..count).map(|_| start_runtime()).collect::<Result<_, _>>()?,

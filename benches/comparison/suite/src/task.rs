@@ -23,6 +23,8 @@ pub(crate) enum Task {
     ComeBack { cycles: u32, process: u32 },
     /// Callers that start at the same moment, spread over `keys`. Each runs `sections` sections.
     Crowd { callers: u32, keys: Range<u32>, sections: u32 },
+    /// Like `Crowd` with one section each, but the connection has already carried such a burst.
+    SecondBurst { callers: u32, keys: Range<u32> },
     /// Takes turns with the other process. One waits while the other holds the lock, and neither
     /// acquires it twice in a row.
     TakeTurns(Turns),
@@ -154,6 +156,13 @@ pub(crate) async fn prepare(
         Task::Cycle { cycles } => Ready::Cycle { cycles, process: None },
         Task::ComeBack { cycles, process } => Ready::Cycle { cycles, process: Some(process) },
         Task::Crowd { callers, keys, sections } => gather(&lock, run, callers, keys, sections),
+        Task::SecondBurst { callers, keys } => {
+            if let Ready::Crowd { callers, barrier } = gather(&lock, run, callers, keys.clone(), 1)
+            {
+                crowd(callers, &barrier).await?;
+            }
+            gather(&lock, run, callers, keys, 1)
+        }
         Task::Share(sharing) => share(&lock, run, sharing),
         Task::Contend(contention) => contend(&lock, run, kind == Kind::FairLock, contention),
         Task::Arrive(arrivals) => arrive(&lock, run, arrivals),

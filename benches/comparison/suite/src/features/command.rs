@@ -14,7 +14,7 @@ use super::{
     locks::RELEASE_TEXT,
     micros_since,
 };
-use crate::Error;
+use crate::{Error, NAMESPACE};
 
 const EXEC: &str = "`exec`";
 
@@ -52,9 +52,15 @@ fn build() -> Result<PathBuf, Error> {
     Ok(repository().join("target/release/cache-lock"))
 }
 
+fn command(program: &Path, clients: &Clients) -> Command {
+    let mut command = Command::new(program);
+    command.args(["--redis", &clients.url, "--namespace", NAMESPACE]);
+    command
+}
+
 fn exec(program: &Path, clients: &Clients) -> Result<f64, Error> {
     let started = Instant::now();
-    output(Command::new(program).args(["--redis", &clients.url, "exec", "job", "--", "true"]))?;
+    output(command(program, clients).args(["exec", "job", "--", "true"]))?;
     Ok(micros_since(started))
 }
 
@@ -72,13 +78,14 @@ fn exec_by_hand(clients: &Clients) -> Result<f64, Error> {
 async fn fill(clients: &Clients, locks: u32, keys: u32) -> Done {
     let mut redis = clients.redis.clone();
     let guard = clients.locks.lock("sample").await?;
-    let record: String = redis::cmd("GET").arg("sample").query_async(&mut redis).await?;
+    let record: String =
+        redis::cmd("GET").arg(format!("{NAMESPACE}:sample")).query_async(&mut redis).await?;
     guard.release().await?;
 
     for first in (0..keys).step_by(1000) {
         let mut pipeline = redis::pipe();
         for key in first..keys.min(first + 1000) {
-            let prefix = if key < locks { "room" } else { "session" };
+            let prefix = if key < locks { &format!("{NAMESPACE}:room") } else { "session" };
             pipeline.set_ex(format!("{prefix}:{key}"), &record, 3600);
         }
         pipeline.exec_async(&mut redis).await?;
@@ -88,7 +95,7 @@ async fn fill(clients: &Clients, locks: u32, keys: u32) -> Done {
 
 fn ls(program: &Path, clients: &Clients, locks: u32) -> Result<f64, Error> {
     let started = Instant::now();
-    let table = output(Command::new(program).args(["--redis", &clients.url, "ls", "room:*"]))?;
+    let table = output(command(program, clients).args(["ls", "room:*"]))?;
     let time = micros_since(started);
 
     ensure(table.lines().count() == locks as usize + 1, "`ls`")?;
@@ -98,10 +105,11 @@ fn ls(program: &Path, clients: &Clients, locks: u32) -> Result<f64, Error> {
 async fn ls_by_hand(clients: &Clients, locks: u32) -> Result<f64, Error> {
     let mut redis = clients.redis.clone();
     let started = Instant::now();
+    let pattern = format!("{NAMESPACE}:room:*");
     let (mut cursor, mut found) = (0, 0);
 
     loop {
-        let scan = redis::cmd("SCAN").arg(cursor).arg(&["MATCH", "room:*", "COUNT", "1000"]).take();
+        let scan = redis::cmd("SCAN").arg(cursor).arg(&["MATCH", &pattern, "COUNT", "1000"]).take();
         let (next, keys): (u64, Vec<String>) = scan.query_async(&mut redis).await?;
 
         if !keys.is_empty() {

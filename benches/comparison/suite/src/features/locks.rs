@@ -17,13 +17,21 @@ type BlockingCall = fn(&Clients) -> Done;
 pub(super) const RELEASE_TEXT: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 
-static RELEASE: LazyLock<Script> = LazyLock::new(|| Script::new(RELEASE_TEXT));
+pub(super) static RELEASE: LazyLock<Script> = LazyLock::new(|| Script::new(RELEASE_TEXT));
 
-static ADOPT: LazyLock<Script> = LazyLock::new(|| {
+static ACQUIRE: LazyLock<Script> = LazyLock::new(|| {
+    Script::new(
+        "if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', 10000) then return 0 end
+         return redis.call('INCR', KEYS[2])",
+    )
+});
+
+/// Replaces the owner of a lock. With a second key, it also returns a new fencing token.
+static REPLACE: LazyLock<Script> = LazyLock::new(|| {
     Script::new(
         "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
          redis.call('SET', KEYS[1], ARGV[2], 'PX', 10000)
-         return 1",
+         return KEYS[2] and redis.call('INCR', KEYS[2]) or 1",
     )
 });
 
@@ -83,7 +91,7 @@ pub(super) async fn measure(bench: &mut Bench<'_>) -> Done {
         .await
 }
 
-fn set_if_free(token: &str) -> Cmd {
+pub(super) fn set_if_free(token: &str) -> Cmd {
     redis::cmd("SET").arg("raw:1").arg(token).arg("NX").arg("PX").arg(10_000).take()
 }
 
@@ -167,11 +175,16 @@ async fn ticket(clients: Arc<Clients>, _: u32) -> Done {
 
 async fn ticket_by_hand(clients: Arc<Clients>, _: u32) -> Done {
     let mut redis = clients.redis.clone();
-    let (ticket, token) = (new_token(), new_token());
+    let [holder, ticket, token] = [(); 3].map(|()| new_token());
+    let fenced = ["raw:1", "raw:1:fence"];
 
-    ensure(set_if_free(&ticket).query_async(&mut redis).await?, "a lock")?;
+    ensure(ACQUIRE.key(&fenced).arg(&holder).invoke_async(&mut redis).await?, "a lock")?;
     ensure(
-        ADOPT.key("raw:1").arg(&ticket).arg(&token).invoke_async(&mut redis).await?,
+        REPLACE.key("raw:1").arg(&holder).arg(&ticket).invoke_async(&mut redis).await?,
+        "a ticket",
+    )?;
+    ensure(
+        REPLACE.key(&fenced).arg(&ticket).arg(&token).invoke_async(&mut redis).await?,
         "an adoption",
     )?;
     ensure(RELEASE.key("raw:1").arg(&token).invoke_async(&mut redis).await?, "a release")

@@ -1,11 +1,16 @@
-//! Hits on recorded values.
+//! Hits and misses of recorded values.
 
 use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockKey, SingleFlight, single_flight::Recorded};
+use redis::AsyncCommands as _;
 use serde::{Deserialize, Serialize};
 
-use super::{Bench, Clients, Done, ensure, of_callers, repeat};
+use super::{
+    Bench, Clients, Done, empty, ensure,
+    locks::{RELEASE, set_if_free},
+    new_token, of_callers, repeat,
+};
 
 const PAGES: SingleFlight<Recorded> = SingleFlight::new().record(Duration::from_secs(3600));
 
@@ -24,12 +29,16 @@ const CASES: [(&str, usize, u32); 9] = [
 
 /// It takes [`LINE_BYTES`] in a JSON array.
 #[derive(Clone, Serialize, Deserialize)]
-struct Line {
+pub(super) struct Line {
     id: u32,
     text: String,
 }
 
 const LINE_BYTES: usize = 100;
+
+pub(super) fn lines_of(bytes: usize) -> Vec<Line> {
+    vec![Line { id: 123_456, text: "x".repeat(76) }; bytes / LINE_BYTES]
+}
 
 pub(super) async fn measure(bench: &mut Bench<'_>) -> Done {
     for (size, bytes, callers) in CASES {
@@ -48,11 +57,33 @@ pub(super) async fn measure(bench: &mut Bench<'_>) -> Done {
             )
             .await?;
     }
-    Ok(())
+
+    let ours = async |clients: &_| repeat(clients, 1, miss).await;
+    let baseline = async |clients: &_| repeat(clients, 1, miss_by_hand).await;
+    bench.add(("a miss of 200 B".to_owned(), "the manager"), empty, ours, baseline).await
+}
+
+async fn miss(clients: Arc<Clients>, _: u32) -> Done {
+    let key = LockKey::new("page").part(fastrand::u64(..));
+    let value =
+        clients.locks.single_flight(key, &PAGES, async || Ok::<_, !>(lines_of(200))).await?;
+    ensure(value.len() == 2, "a miss")
+}
+
+async fn miss_by_hand(clients: Arc<Clients>, _: u32) -> Done {
+    let (mut redis, token) = (clients.redis.clone(), new_token());
+    let key = format!("raw:page:{}", fastrand::u64(..));
+
+    ensure(redis.get::<_, Option<Vec<u8>>>(&key).await?.is_none(), "a miss")?;
+    ensure(set_if_free(&token).query_async(&mut redis).await?, "a lock")?;
+    ensure(redis.get::<_, Option<Vec<u8>>>(&key).await?.is_none(), "a miss under the lock")?;
+
+    let () = redis.set_ex(key, serde_json::to_vec(&lines_of(200))?, 3600).await?;
+    ensure(RELEASE.key("raw:1").arg(&token).invoke_async(&mut redis).await?, "a release")
 }
 
 async fn record(clients: &Clients, lines: usize, pages: u32) -> Done {
-    let value = vec![Line { id: 123_456, text: "x".repeat(76) }; lines];
+    let value = lines_of(lines * LINE_BYTES);
     let text = serde_json::to_string(&value)?;
 
     for page in 0..pages {

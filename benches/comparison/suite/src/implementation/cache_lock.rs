@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockGuard, LockKey, LockManager, LockOptions};
+use cache_lock::{LockGuard, LockKey, LockManager, LockOptions, MemoryStore};
 
 use super::{EXPIRE, PERMITS, Role, TIMEOUT};
 use crate::{
-    Error, clock,
+    Error, builder, clock,
     outcome::Refused,
     section::{Body, Interval},
 };
@@ -20,26 +20,21 @@ pub(crate) struct CacheLock(LockManager);
 
 impl CacheLock {
     pub(super) async fn connect(url: &str, background: bool) -> Result<Self, Error> {
-        Ok(Self(LockManager::builder().background_release(background).connect(url).await?))
+        Ok(Self(builder().background_release(background).connect(url).await?))
     }
 
     pub(super) async fn retaining(url: &str) -> Result<Self, Error> {
         let retain = Duration::from_millis(50);
-        Ok(Self(LockManager::builder().retain(retain).connect(url).await?))
+        Ok(Self(builder().retain(retain).connect(url).await?))
     }
 
     /// Disables the restart wait, which would delay the first lock on the newly started servers.
     pub(super) async fn on_quorum(urls: &str) -> Result<Self, Error> {
-        Ok(Self(
-            LockManager::builder()
-                .restart_wait(Duration::ZERO)
-                .connect_quorum(urls.split(' '))
-                .await?,
-        ))
+        Ok(Self(builder().restart_wait(Duration::ZERO).connect_quorum(urls.split(' ')).await?))
     }
 
     pub(super) fn in_memory() -> Self {
-        Self(LockManager::in_memory())
+        Self(builder().in_memory(MemoryStore::new()).expect("the settings are valid"))
     }
 
     pub(super) async fn section(&self, part: String, body: Body) -> Result<Interval, Error> {

@@ -39,6 +39,7 @@ const METHOD: &str = "\
 - Every implementation runs once in each round, in rotating order, in fresh processes that have already connected and
   loaded their scripts. Every figure in the results, charts and tables is the median of its rounds. The rows with free locks
   have at least 15 short rounds, whatever `--rounds` is. The full tables state the rounds of each workload.
+- Each manager of cache-lock has a namespace.
 - Each critical section records its start and end on `CLOCK_MONOTONIC`. An overlap or a failed acquisition counts as an error.
 - For *replies delayed by 0.5 ms*, a proxy on the same cores holds each chunk for at least 0.25 ms in each direction. Each caller
   takes its own key 200 times, or 150 times with 64 callers.

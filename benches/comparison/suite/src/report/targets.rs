@@ -39,7 +39,7 @@ const RSLOCK_ON_QUORUM: &[Kind] = &[Kind::OnQuorum(Voter::Rslock)];
 const ANY_PEER: &[Kind] = &[];
 
 #[rustfmt::skip]
-const TARGETS: [Target; 46] = {
+const TARGETS: [Target; 47] = {
     use {Kind::*, Workload::*};
     [
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: ANY_PEER, limit: 0.05 },
@@ -74,7 +74,8 @@ const TARGETS: [Target; 46] = {
         Target { measure: SERVER_CPU, what: "the same, fenced, server CPU per lock", workload: Burst, variant: "256 callers, 80 times", ours: FENCED, other: FASTER_RAW, limit: 1.2 },
         Target { measure: TIME, what: "2,048 callers on separate keys, 10 locks each", workload: Burst, variant: "2048 callers, 10 times", ours: FENCED, other: FASTER_RAW, limit: 1.0 },
         Target { measure: TIME, what: "50,000 callers at once on separate keys", workload: Burst, variant: "50000 callers, once", ours: FENCED, other: FASTER_RAW, limit: 1.2 },
-        Target { measure: TIME, what: "20,000 callers at once, 50 ms each way to Redis", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: FASTER_RAW, limit: 2.0 },
+        Target { measure: TIME, what: "20,000 callers at once, 50 ms each way to Redis, on a new connection", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: FASTER_RAW, limit: 2.0 },
+        Target { measure: TIME, what: "the same, in a second burst", workload: Burst, variant: "20000 callers, a second burst, over 50 ms each way", ours: FENCED, other: FASTER_RAW, limit: 2.0 },
         Target { measure: TIME, what: "one caller on a cluster", workload: Cluster, variant: "one caller", ours: ON_CLUSTER, other: &[FENCED], limit: 1.05 },
         Target { measure: TIME, what: "1,000 callers on two keys of a cluster", workload: Cluster, variant: "seckill", ours: ON_CLUSTER, other: &[FENCED], limit: 1.3 },
         Target { measure: TIME, what: "hand-off on a cluster", workload: Cluster, variant: "hand-off", ours: ON_CLUSTER, other: &[FENCED], limit: 1.3 },

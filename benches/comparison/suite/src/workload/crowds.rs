@@ -87,11 +87,13 @@ struct Breadth {
     sections: u32,
     /// The latency in each direction.
     latency: Duration,
+    /// Another burst has come before it, and is not measured.
+    is_second: bool,
 }
 
 impl Breadth {
     const fn new(processes: u32, callers: u32, sections: u32) -> Self {
-        Self { processes, callers, sections, latency: Duration::ZERO }
+        Self { processes, callers, sections, latency: Duration::ZERO, is_second: false }
     }
 
     /// Adds latency to the server.
@@ -100,8 +102,12 @@ impl Breadth {
     }
 
     fn variant(self) -> String {
-        let Self { processes, callers, sections, latency } = self;
-        let times = if sections == 1 { "once".to_owned() } else { format!("{sections} times") };
+        let Self { processes, callers, sections, latency, is_second } = self;
+        let times = match sections {
+            _ if is_second => "a second burst".to_owned(),
+            1 => "once".to_owned(),
+            _ => format!("{sections} times"),
+        };
         let callers = match processes {
             1 if callers == 1 => format!("1 caller, {times}"),
             1 => format!("{callers} callers, {times}"),
@@ -135,7 +141,11 @@ impl Breadth {
     fn tasks(self) -> Vec<Task> {
         let Self { processes, callers, sections, .. } = self;
         let keys = (0..processes).map(|process| process * callers..(process + 1) * callers);
-        keys.map(|keys| Task::Crowd { callers, keys, sections }).collect()
+        let task = |keys| match self.is_second {
+            true => Task::SecondBurst { callers, keys },
+            false => Task::Crowd { callers, keys, sections },
+        };
+        keys.map(task).collect()
     }
 }
 
@@ -163,6 +173,7 @@ pub(super) fn burst(options: &Options) -> Plan {
         Breadth::new(1, 50_000, 1),
         Breadth::new(1, 200_000, 1),
         FAR,
+        Breadth { is_second: true, ..FAR },
     ];
 
     let mut cases = Vec::new();
