@@ -47,7 +47,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         fence::FencingToken,
-        key::LockKey,
+        namespace::StoredKey,
         owner::{TokenSource, is_vote},
     },
     util::{clock::Instant, mutex::Mutex},
@@ -138,14 +138,14 @@ impl RedisStore {
         Ok(link.pushes() == Pushes::Live)
     }
 
-    fn link(&self, key: &LockKey) -> Cow<'_, Arc<Link>> {
+    fn link(&self, key: &StoredKey) -> Cow<'_, Arc<Link>> {
         self.nodes.link(key.as_str())
     }
 
     #[cfg(feature = "serde")]
     async fn call(
         &self,
-        key: &LockKey,
+        key: &StoredKey,
         call: Call,
         give_up: Instant,
     ) -> Result<Value, BackendError> {
@@ -222,8 +222,9 @@ impl Store for RedisStore {
         }
     }
 
-    fn supports_set(&self, keys: &[LockKey]) -> bool {
-        keys.first().is_none_or(|first| self.link(first).supports_set(keys.iter()))
+    fn supports_set(&self, keys: &mut dyn Iterator<Item = StoredKey>) -> bool {
+        keys.next()
+            .is_none_or(|first| self.link(&first).supports_set([first].into_iter().chain(keys)))
     }
 
     fn extend<'a>(
@@ -239,7 +240,7 @@ impl Store for RedisStore {
         Box::pin(async move { self.nodes.any().ping(give_up).await })
     }
 
-    fn locate(&self, key: &LockKey, error: BackendError) -> BackendError {
+    fn locate(&self, key: &StoredKey, error: BackendError) -> BackendError {
         self.link(key).locate(error)
     }
 
@@ -247,15 +248,15 @@ impl Store for RedisStore {
         self.nodes.first.server.why_paused()
     }
 
-    fn node(&self, key: &LockKey) -> String {
+    fn node(&self, key: &StoredKey) -> String {
         self.link(key).server.name().to_owned()
     }
 
-    fn watch(&self, key: &LockKey) {
+    fn watch(&self, key: &StoredKey) {
         self.link(key).watch();
     }
 
-    fn pushes(&self, key: &LockKey) -> Pushes {
+    fn pushes(&self, key: &StoredKey) -> Pushes {
         self.link(key).pushes()
     }
 
@@ -282,13 +283,17 @@ impl Store for RedisStore {
 }
 
 impl Operator for RedisStore {
-    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
+    fn find<'a>(
+        &'a self,
+        key: &'a StoredKey,
+        give_up: Instant,
+    ) -> Response<'a, Option<FoundRecord>> {
         Box::pin(async move { self.link(key).find(key, give_up).await })
     }
 
     fn force_release<'a>(
         &'a self,
-        key: &'a LockKey,
+        key: &'a StoredKey,
         token: &'a [u8],
         give_up: Instant,
     ) -> Response<'a, Option<FencingToken>> {

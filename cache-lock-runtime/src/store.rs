@@ -8,7 +8,6 @@ mod capabilities;
 #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has groups"))]
 pub(crate) mod groups;
 pub(crate) mod memory;
-pub(crate) mod namespaced;
 mod requests;
 #[cfg(feature = "serde")]
 pub(crate) mod values;
@@ -24,7 +23,9 @@ use crate::{
         AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Push, ReleaseOutcome,
         ReleaseRequest,
     },
-    types::{error::BackendError, fence::FencingToken, key::LockKey, kind::LockKind, owner::Age},
+    types::{
+        error::BackendError, fence::FencingToken, kind::LockKind, namespace::StoredKey, owner::Age,
+    },
     util::clock::Instant,
 };
 
@@ -39,7 +40,7 @@ pub(crate) type Offered<T> = Result<Arc<T>, BackendError>;
 /// A store, with all that it offers.
 ///
 /// The traits are private, since a store must keep promises about atomicity, order and time that a
-/// trait cannot express. They have no default methods, so that a wrapper cannot forget one.
+/// trait cannot express.
 pub(crate) struct Backend {
     pub(crate) store: Arc<dyn Store>,
     /// The store's address, without a password.
@@ -69,7 +70,7 @@ pub(crate) trait Store: Debug + Send + Sync {
     fn release(&self, releases: &[Arc<dyn Release>]);
 
     /// Whether one call of [`acquire`](Self::acquire) may name all of these locks.
-    fn supports_set(&self, keys: &[LockKey]) -> bool;
+    fn supports_set(&self, keys: &mut dyn Iterator<Item = StoredKey>) -> bool;
 
     /// Extends each lease to its length from now, unless it already ends later. Never creates a
     /// record. Returns when the request was sent, and a result for each lease.
@@ -83,18 +84,18 @@ pub(crate) trait Store: Debug + Send + Sync {
     fn ping(&self, give_up: Instant) -> Response<'_, ()>;
 
     /// Adds to an error which server has the key, if there are several.
-    fn locate(&self, key: &LockKey, error: BackendError) -> BackendError;
+    fn locate(&self, key: &StoredKey, error: BackendError) -> BackendError;
 
     /// The error with which the store refuses all acquisitions for now, as during a failover.
     fn why_paused(&self) -> Option<BackendError>;
 
     /// Names the node of a cluster that has the key. Any other store has one name for all keys.
-    fn node(&self, key: &LockKey) -> String;
+    fn node(&self, key: &StoredKey) -> String;
 
     /// Starts to listen for the pushes about a key, if the store has any.
-    fn watch(&self, key: &LockKey);
+    fn watch(&self, key: &StoredKey);
 
-    fn pushes(&self, key: &LockKey) -> Pushes;
+    fn pushes(&self, key: &StoredKey) -> Pushes;
 
     /// Waits for the next event. Only one task may call it.
     fn next_event(&self) -> BoxFuture<'_, Event>;
@@ -107,18 +108,22 @@ pub(crate) trait LocalStore: Send + Sync {
     /// During a simulated outage, requests have to go through [`Store`].
     fn is_available(&self) -> bool;
     fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse;
-    fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome;
+    fn release_now(&self, key: &StoredKey, request: &ReleaseRequest) -> ReleaseOutcome;
 }
 
 pub(crate) trait Operator: Send + Sync {
     /// Returns the record of a lock, or `None` if the lock is free.
-    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>>;
+    fn find<'a>(
+        &'a self,
+        key: &'a StoredKey,
+        give_up: Instant,
+    ) -> Response<'a, Option<FoundRecord>>;
 
     /// Ends the lease of any holder whose record is still `token`. Returns a higher fencing token
     /// than the holder's.
     fn force_release<'a>(
         &'a self,
-        key: &'a LockKey,
+        key: &'a StoredKey,
         token: &'a [u8],
         give_up: Instant,
     ) -> Response<'a, Option<FencingToken>>;

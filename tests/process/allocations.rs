@@ -95,17 +95,28 @@ fn cloning_a_key_does_not_allocate() {
     assert_eq!(copies, AllocationInfo::default());
 }
 
-#[test]
-fn lock_in_memory_takes_at_most_three_allocations() {
+/// Counts the allocations of a lock and its release.
+fn allocations_in_memory(namespace: &str) -> u64 {
     const CYCLES: u64 = 1000;
-    let locks = LockManager::in_memory();
+    let builder = LockManager::builder().namespace(namespace);
+    let locks = builder.in_memory(MemoryStore::new()).expect("it is valid");
     let cycle = || ready(locks.scope(of_a_number(7))).expect("free");
     // The first cycles make the allocations that last: the manager's thread and the capacity of its
     // maps.
     (0..CYCLES).for_each(|_| cycle());
     let cycles = measure(|| (0..CYCLES).for_each(|_| cycle()));
     assert_eq!(cycles.count_current, 0, "{cycles:?}");
-    assert!(cycles.count_total <= 3 * CYCLES, "{cycles:?}");
+    cycles.count_total.div_ceil(CYCLES)
+}
+
+#[test]
+fn lock_in_memory_takes_at_most_three_allocations() {
+    assert!(allocations_in_memory("") <= 3);
+}
+
+#[test]
+fn namespace_takes_one_allocation() {
+    assert_eq!(allocations_in_memory("shop"), allocations_in_memory("") + 1);
 }
 
 /// The bytes that a manager allocates while this many readers lose their record. They show its work,

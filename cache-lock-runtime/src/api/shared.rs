@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     acquire::{self, Access},
+    forward::forward_to_guard,
     guard::UnfencedGuard,
     guards::Guards,
     manager::{LockManager, unless_contended},
@@ -122,7 +123,7 @@ impl LockManager {
 /// A held read lock or permit. Dropping the guard releases it.
 ///
 /// It is renewed, lost and released like an [`UnfencedGuard`]. It has no fencing token, and does
-/// not convert to an exclusive guard.
+/// not convert to an exclusive guard. Of a manager's readers, only the last sends a request to release.
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct SharedGuard {
     pub(crate) guard: UnfencedGuard,
@@ -145,60 +146,7 @@ impl SharedGuard {
         Ok(Self { guard, _counted })
     }
 
-    /// Returns the key of the lock.
-    #[must_use]
-    pub fn key(&self) -> &LockKey {
-        self.guard.key()
-    }
-
-    /// Returns how long the caller waited for the lock.
-    #[must_use]
-    pub fn waited(&self) -> Duration {
-        self.guard.waited()
-    }
-
-    /// Returns the time until the lease expires unless it is extended, or zero if the lock is lost.
-    #[must_use]
-    pub fn remaining(&self) -> Duration {
-        self.guard.remaining()
-    }
-
-    /// Returns `true` if the lock is lost, or may be lost.
-    #[must_use]
-    pub fn is_lost(&self) -> bool {
-        self.guard.is_lost()
-    }
-
-    /// Waits until the lease is lost, and returns the reason, like [`UnfencedGuard::lost`].
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe. A later call reports a loss that happened in between.
-    pub async fn lost(&self) -> LostReason {
-        self.guard.lost().await
-    }
-
-    /// Extends the lease to end `duration` from now, unless it already ends later.
-    ///
-    /// # Errors
-    /// The same as [`UnfencedGuard::extend`].
-    ///
-    /// # Cancel safety
-    /// After a cancelled call, the lease is either unchanged or extended.
-    pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
-        self.guard.extend(duration).await
-    }
-
-    /// Releases the lock, like [`UnfencedGuard::release`]. Only a manager's last reader sends a
-    /// request.
-    ///
-    /// # Errors
-    /// The same as [`UnfencedGuard::release`].
-    ///
-    /// # Cancel safety
-    /// If the call is cancelled, the lock is released in the background.
-    pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
-        self.guard.release().await
-    }
+    forward_to_guard!();
 }
 
 impl Guards for SharedGuard {

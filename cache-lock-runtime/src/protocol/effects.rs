@@ -9,9 +9,9 @@ use super::{
 use crate::{
     types::{
         error::BackendError,
-        key::LockKey,
         kind::Lane,
         lease::attempt,
+        namespace::StoredKey,
         owner::{OwnerToken, TokenSource},
     },
     util::clock::Instant,
@@ -31,7 +31,7 @@ pub(crate) enum Waiting {
 /// The time of an event, and the manager's settings and state.
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
-    pub(crate) key: &'a LockKey,
+    pub(crate) key: &'a StoredKey,
     pub(crate) lane: Lane,
     pub(crate) waiting: Waiting,
     /// The manager's ID.

@@ -137,7 +137,7 @@ impl Tenure {
 
         let fence = if waiter.settings.fenced { self.fencing_tokens.take() } else { None };
         let terms = LeaseTerms {
-            key: env.key.clone(),
+            key: env.key.key().clone(),
             owner: self.token.clone(),
             fence,
             settings: waiter.settings,

@@ -49,8 +49,8 @@ use crate::{
     types::{
         error::BackendError,
         fence::FencingToken,
-        key::LockKey,
         kind::Lane,
+        namespace::StoredKey,
         owner::{SilenceReason, TokenSource},
     },
     util::{clock::Instant, mutex::Mutex, slot::Slot},
@@ -174,7 +174,7 @@ impl Store for QuorumStore {
         }
     }
 
-    fn supports_set(&self, _: &[LockKey]) -> bool {
+    fn supports_set(&self, _: &mut dyn Iterator<Item = StoredKey>) -> bool {
         false
     }
 
@@ -205,7 +205,7 @@ impl Store for QuorumStore {
     }
 
     /// Its errors already name their servers.
-    fn locate(&self, _: &LockKey, error: BackendError) -> BackendError {
+    fn locate(&self, _: &StoredKey, error: BackendError) -> BackendError {
         error
     }
 
@@ -213,11 +213,11 @@ impl Store for QuorumStore {
         None
     }
 
-    fn node(&self, _: &LockKey) -> String {
+    fn node(&self, _: &StoredKey) -> String {
         String::new()
     }
 
-    fn watch(&self, _: &LockKey) {}
+    fn watch(&self, _: &StoredKey) {}
 
     fn status(&self) -> Status {
         let servers = self.quorum.members.links.iter().map(|link| &link.server);
@@ -230,7 +230,7 @@ impl Store for QuorumStore {
         }
     }
 
-    fn pushes(&self, _: &LockKey) -> Pushes {
+    fn pushes(&self, _: &StoredKey) -> Pushes {
         Pushes::Unavailable
     }
 
@@ -243,13 +243,17 @@ impl Store for QuorumStore {
 }
 
 impl Operator for QuorumStore {
-    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
+    fn find<'a>(
+        &'a self,
+        key: &'a StoredKey,
+        give_up: Instant,
+    ) -> Response<'a, Option<FoundRecord>> {
         Box::pin(self.quorum.find(key, give_up))
     }
 
     fn force_release<'a>(
         &'a self,
-        key: &'a LockKey,
+        key: &'a StoredKey,
         record: &'a [u8],
         _: Instant,
     ) -> Response<'a, Option<FencingToken>> {

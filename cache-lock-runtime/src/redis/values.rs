@@ -33,6 +33,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
+        namespace::StoredKey,
         owner::OwnerToken,
     },
     util::clock::Instant,
@@ -82,7 +83,8 @@ enum Method {
 }
 
 impl Reads {
-    fn begin(&self, prefix: &str) -> RunningRead<'_> {
+    fn begin(&self, key: &LockKey) -> RunningRead<'_> {
+        let prefix = key.as_str().split(':').next().unwrap_or_default();
         let size = &self.sizes[slot_of(prefix) % self.sizes.len()];
         RunningRead { reads: self, others: self.running.fetch_add(1, Relaxed), size }
     }
@@ -125,12 +127,6 @@ impl Drop for RunningRead<'_> {
 }
 
 impl RedisStore {
-    fn prefix_of<'k>(&self, key: &'k LockKey) -> &'k str {
-        let namespace = self.nodes.first.server.settings.namespace.prefix();
-        let key = key.as_str().strip_prefix(namespace).unwrap_or_default();
-        key.split_once(':').map_or(key, |(prefix, _)| prefix)
-    }
-
     /// Returns the replies for the value and for its remaining time. The first is nil without a value.
     ///
     /// If the value is replaced between two requests, it gets the time of the other one. That only
@@ -209,7 +205,7 @@ impl Values for RedisStore {
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>> {
         Box::pin(async move {
-            let running = self.reads.begin(self.prefix_of(&name.key));
+            let running = self.reads.begin(name.key.key());
             let (text, remaining) =
                 self.read_value(name, running.method(read), read, give_up).await?;
             if text == Value::Nil {
@@ -252,7 +248,7 @@ impl Values for RedisStore {
         )
     }
 
-    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()> {
+    fn announce<'a>(&'a self, key: &'a StoredKey, give_up: Instant) -> Response<'a, ()> {
         Box::pin(async move {
             if self.pushes(key) != Pushes::Unavailable {
                 self.call(key, Call::announce(key), give_up).await?;

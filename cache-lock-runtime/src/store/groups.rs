@@ -4,7 +4,7 @@
 use std::{any::TypeId, time::Duration};
 
 use super::{BoxFuture, Response};
-use crate::{protocol::messages::AcquireError, types::key::LockKey, util::clock::Instant};
+use crate::{protocol::messages::AcquireError, types::namespace::StoredKey, util::clock::Instant};
 
 // The scripts have the same constants.
 
@@ -26,7 +26,7 @@ pub(crate) const GROUP_BYTES: usize = 1 << 20;
 /// The calls that may share a group.
 #[derive(Clone, Debug)]
 pub(crate) struct Fleet {
-    pub(crate) key: LockKey,
+    pub(crate) key: StoredKey,
     pub(crate) name: &'static str,
     /// The type of the body. It is the same in all processes that run one build of a program.
     pub(crate) function: TypeId,

@@ -6,7 +6,7 @@ use crate::{
     protocol::messages::{
         AcquireError, AcquireRequest, AcquireResponse, ReleaseOutcome, ReleaseRequest,
     },
-    types::{error::BackendError, key::LockKey},
+    types::{error::BackendError, namespace::StoredKey},
     util::clock::Instant,
 };
 
@@ -28,7 +28,7 @@ pub(crate) trait Acquisition: Send + Sync {
 
 /// The end of a lease or of a wait, and the receiver of its outcome.
 pub(crate) trait Release: Send + Sync {
-    fn key(&self) -> &LockKey;
+    fn key(&self) -> &StoredKey;
 
     fn request(&self) -> &ReleaseRequest;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Response;
 use crate::{
-    types::{key::LockKey, owner::OwnerToken},
+    types::{namespace::StoredKey, owner::OwnerToken},
     util::clock::Instant,
 };
 
@@ -32,7 +32,7 @@ pub(crate) trait Values: Send + Sync {
     fn invalidate<'a>(&'a self, name: &'a ValueName, give_up: Instant) -> Response<'a, ()>;
 
     /// Notifies the other managers that wait for a lock that its value is recorded.
-    fn announce<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, ()>;
+    fn announce<'a>(&'a self, key: &'a StoredKey, give_up: Instant) -> Response<'a, ()>;
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +57,7 @@ pub(crate) enum Written {
 /// Names the record of a single flight's value. Each version of a key's value has its own record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ValueName {
-    pub(crate) key: LockKey,
+    pub(crate) key: StoredKey,
     pub(crate) version: u32,
 }
 

@@ -3,7 +3,16 @@
 // Only the command uses the type from outside.
 #![cfg_attr(not(feature = "redis"), allow(unreachable_pub))]
 
-use std::sync::Arc;
+#[cfg(any(feature = "redis", test))]
+pub(crate) mod records;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Ordering,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 use super::{
     error::LockError,
@@ -17,6 +26,53 @@ const MAX_LEN: usize = 128;
 /// The text that precedes each key in the store: a name and a colon, or nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Namespace(Arc<str>);
+
+/// A key with its namespace. The stores take no other, and only [`Namespace::qualify`] makes one, so no
+/// request can leave the namespace out. Two are equal if the store has one record for them.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredKey {
+    key: LockKey,
+    /// `None` without a namespace.
+    name: Option<LockKey>,
+}
+
+impl StoredKey {
+    /// The key that the user knows, as for the log.
+    pub(crate) fn key(&self) -> &LockKey {
+        &self.key
+    }
+
+    /// The name in the store.
+    pub(crate) fn as_str(&self) -> &str {
+        self.name.as_ref().unwrap_or(&self.key).as_str()
+    }
+}
+
+impl PartialEq for StoredKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for StoredKey {}
+
+impl PartialOrd for StoredKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for StoredKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_str().cmp(other.as_str())
+    }
+}
+
+impl Hash for StoredKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
+    }
+}
 
 impl Namespace {
     /// Ignores colons at the end of the name, since other libraries have the user write one.
@@ -76,10 +132,10 @@ impl Namespace {
         &self.0
     }
 
-    /// Returns the name of a key in the store.
-    #[must_use]
-    pub fn qualify(&self, key: &LockKey) -> LockKey {
-        KeyBuilder::new(&self.0).text(key.as_str()).finish()
+    /// Returns a key as the store has it.
+    pub(crate) fn qualify(&self, key: &LockKey) -> StoredKey {
+        let qualified = || KeyBuilder::new(&self.0).text(key.as_str()).finish();
+        StoredKey { key: key.clone(), name: (!self.0.is_empty()).then(qualified) }
     }
 
     /// Why a key with a foreign value and no expiry is not released. Unlike a lock, data seldom has
@@ -96,12 +152,6 @@ impl Namespace {
              library, connect `redis-cli` to the same server and database, or to each server of a \
              quorum, and run `DEL '{name}'`"
         )
-    }
-
-    /// A name in the store, in the form that the user's calls and `cache-lock show` take.
-    #[cfg(feature = "redis")]
-    pub(crate) fn shown(&self, name: &LockKey) -> LockKey {
-        self.strip(name.as_str()).unwrap_or_else(|| name.clone())
     }
 
     /// Returns the key of a name in the store, or `None` if the name lies outside the namespace.

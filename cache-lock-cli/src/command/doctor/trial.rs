@@ -82,7 +82,8 @@ pub(super) async fn check_rights(
     // of them.
     let mut keys =
         (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
-    let Some(key) = keys.find(|key| node.has(locks.namespace().qualify(key).as_str())) else {
+    let namespace = locks.namespace().prefix();
+    let Some(key) = keys.find(|key| node.has(&format!("{namespace}{}", key.as_str()))) else {
         report.miss(WHAT, "no key with this --prefix belongs to the node");
         return None;
     };

@@ -151,9 +151,7 @@ impl<'a> AcquireCall<'a> {
                     body,
                 })
             }
-            Err(Refusal::Backend(error)) => {
-                Err(self.failed(manager.backend.store.locate(key, error), waited))
-            }
+            Err(Refusal::Backend(error)) => Err(self.failed(manager.locate(key, error), waited)),
             // The caller was polled too late. The lock may be free, so this is no contention.
             Err(Refusal::Missed(_) | Refusal::Displaced(..)) => {
                 Err(self.failed(BackendError::stalled(), waited))

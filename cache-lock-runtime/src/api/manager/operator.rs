@@ -128,8 +128,9 @@ impl LockManager {
         key: &LockKey,
         token: &[u8],
     ) -> Result<Option<FencingToken>, LockError> {
+        let stored = self.core.namespace.qualify(key);
         let forced =
-            self.core.backend.operator.force_release(key, token, self.reply_deadline()).await;
+            self.core.backend.operator.force_release(&stored, token, self.reply_deadline()).await;
         let token = forced.map_err(|error| self.unanswered(key, error))?;
 
         // Its own holders may get no push, and would keep this manager's other callers out.
@@ -222,7 +223,8 @@ impl LockManager {
         LockError::check_key(key)?;
 
         self.core.start().map_err(|error| self.unanswered(key, error))?;
-        let found = self.core.backend.operator.find(key, self.reply_deadline()).await;
+        let stored = self.core.namespace.qualify(key);
+        let found = self.core.backend.operator.find(&stored, self.reply_deadline()).await;
         let found = found.map_err(|error| self.unanswered(key, error))?;
 
         // A record without holders only reserves the lock for a writer.

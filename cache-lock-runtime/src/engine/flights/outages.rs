@@ -16,6 +16,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
+        namespace::StoredKey,
     },
     util::{clock::Instant, mutex::Mutex},
 };
@@ -35,13 +36,13 @@ pub(crate) struct Outages {
 
 impl Outages {
     /// Whether the server of `key` is known to be down.
-    pub(crate) fn affects(&self, backend: &Backend, key: &LockKey) -> bool {
+    pub(crate) fn affects(&self, backend: &Backend, key: impl FnOnce() -> StoredKey) -> bool {
         let is_any_down = !self.nodes.lock().is_empty();
         if !is_any_down {
             return false;
         }
 
-        let node = backend.store.node(key);
+        let node = backend.store.node(&key());
         self.nodes.lock().contains(&node)
     }
 
@@ -50,10 +51,10 @@ impl Outages {
         &self,
         backend: &Backend,
         driver: &Arc<Driver>,
-        key: &LockKey,
+        key: StoredKey,
         attempt: Duration,
     ) {
-        let node = backend.store.node(key);
+        let node = backend.store.node(&key);
         if !self.nodes.lock().insert(node.clone()) {
             return;
         }
@@ -61,7 +62,6 @@ impl Outages {
         let nodes = Arc::clone(&self.nodes);
         let operator = Arc::clone(&backend.operator);
         let timers = Arc::clone(driver);
-        let key = key.clone();
 
         // A ping would not do, since it goes to any node of a cluster.
         driver.spawn_background(async move {

@@ -18,7 +18,11 @@ use super::{expected::Expected, requests::KeyAcquisition};
 use crate::{
     driver::Running,
     protocol::key_queue::{KeyQueue, Status},
-    types::{key::LockKey, kind::Lane},
+    types::{
+        key::LockKey,
+        kind::Lane,
+        namespace::{Namespace, StoredKey},
+    },
     util::{
         clock::Instant,
         mutex::{Mutex, MutexGuard},
@@ -38,7 +42,7 @@ const ROOM: usize = 128;
 
 /// The entry of a key in one lane.
 pub(crate) struct KeyEntry {
-    pub(super) key: LockKey,
+    pub(super) stored: StoredKey,
     pub(super) lane: Lane,
     hash: u64,
     /// The entry has been removed, so the next caller gets a new one. Written under the entry's
@@ -81,7 +85,7 @@ impl EntryState {
 }
 
 impl KeyEntry {
-    fn new(HashedKey { hash, key, lane }: HashedKey) -> Self {
+    fn new(stored: StoredKey, &HashedKey { hash, lane, .. }: &HashedKey) -> Self {
         let time = Instant::now();
         let queue = KeyQueue::new(hash ^ time.as_nanos());
         let state = Mutex::new(EntryState {
@@ -93,12 +97,16 @@ impl KeyEntry {
             observers: None,
         });
 
-        Self { key, lane, hash, gone: AtomicBool::new(false), state }
+        Self { stored, lane, hash, gone: AtomicBool::new(false), state }
+    }
+
+    pub(super) fn key(&self) -> &LockKey {
+        self.stored.key()
     }
 
     /// Resets an entry that has left the map, and so is idle, for another key.
-    fn reset(&mut self, HashedKey { hash, key, lane }: HashedKey) {
-        self.key = key;
+    fn reset(&mut self, stored: StoredKey, &HashedKey { hash, lane, .. }: &HashedKey) {
+        self.stored = stored;
         self.lane = lane;
         self.hash = hash;
         self.state.get_mut().queue.reset();
@@ -123,7 +131,7 @@ impl KeyEntry {
 
 impl fmt::Debug for KeyEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyEntry").field("key", &self.key).finish_non_exhaustive()
+        f.debug_struct("KeyEntry").field("key", self.key()).finish_non_exhaustive()
     }
 }
 
@@ -150,25 +158,30 @@ struct Shard {
 }
 
 /// Returns an entry for a key. Reuses the spare one, unless a task or guard still refers to it.
-fn new_entry(spare: Option<Arc<KeyEntry>>, key: HashedKey) -> Arc<KeyEntry> {
+fn new_entry(spare: Option<Arc<KeyEntry>>, stored: StoredKey, key: &HashedKey) -> Arc<KeyEntry> {
     if let Some(mut spare) = spare
         && let Some(free) = Arc::get_mut(&mut spare)
     {
-        free.reset(key);
+        free.reset(stored, key);
         return spare;
     }
 
-    Arc::new(KeyEntry::new(key))
+    Arc::new(KeyEntry::new(stored, key))
 }
 
 /// The entries of a manager, by key.
 #[derive(Default)]
 pub(super) struct KeyMap {
+    pub(super) namespace: Namespace,
     hasher: RandomState,
     shards: [Mutex<Shard>; SHARDS],
 }
 
 impl KeyMap {
+    pub(super) fn new(namespace: Namespace) -> Self {
+        Self { namespace, ..Self::default() }
+    }
+
     pub(super) fn get(&self, key: &LockKey, lane: Lane) -> Option<Arc<KeyEntry>> {
         let key = self.hashed(key, lane);
         self.shard(key.hash).entries.get(&key).cloned()
@@ -182,7 +195,8 @@ impl KeyMap {
         match entries.entry(key) {
             Entry::Occupied(place) if !place.get().is_removed() => Arc::clone(place.get()),
             place => {
-                let entry = new_entry(spare.take(), place.key().clone());
+                let entry =
+                    new_entry(spare.take(), self.namespace.qualify(&place.key().key), place.key());
                 Arc::clone(place.insert_entry(entry).get())
             }
         }
@@ -190,7 +204,7 @@ impl KeyMap {
 
     /// Takes an entry that is marked as removed out of the map.
     pub(super) fn remove(&self, gone: &Arc<KeyEntry>) {
-        let key = HashedKey { hash: gone.hash, key: gone.key.clone(), lane: gone.lane };
+        let key = HashedKey { hash: gone.hash, key: gone.key().clone(), lane: gone.lane };
         let mut shard = self.shard(gone.hash);
 
         // A caller that arrived meanwhile may have inserted a new entry. If that one were removed,

@@ -32,7 +32,7 @@ impl KeyQueues {
             if !waiter.settings.retain.is_zero() {
                 // A lease is retained only while demands can arrive, since other managers would
                 // otherwise wait for a lock that no caller uses.
-                self.store.watch(key);
+                self.store.watch(&self.stored(key));
             }
 
             let ((entry, shares_token), acquisition) =

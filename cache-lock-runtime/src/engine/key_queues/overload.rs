@@ -29,7 +29,7 @@ impl KeyQueues {
         self.apply(entry, |machine| machine.note_departure(waited + held));
 
         if held < waited / 10 {
-            self.note_late_turn(&entry.key, waited);
+            self.note_late_turn(entry.key(), waited);
         }
     }
 

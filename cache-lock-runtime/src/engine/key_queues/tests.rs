@@ -25,7 +25,8 @@ fn queues() -> Arc<KeyQueues> {
     let tokens = Arc::new(TokenSource::local());
     let counts = Arc::new(Counts::new(&Default::default()));
     let attempt = Duration::from_secs(1);
-    Arc::new(KeyQueues::new(1, &store, Arc::new(Driver::new()), tokens, counts, attempt))
+    let driver = Arc::new(Driver::new());
+    Arc::new(KeyQueues::new(1, &store, Default::default(), driver, tokens, counts, attempt))
 }
 
 #[test]

@@ -26,7 +26,7 @@ use tokio::{runtime::Handle, sync::watch};
 use crate::{
     api::guard::LockGuard,
     driver::Driver,
-    types::key::LockKey,
+    types::namespace::StoredKey,
     util::{clock::Instant, log, mutex::Mutex, throttle::Kind},
 };
 
@@ -40,7 +40,7 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(4);
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
 /// The gates of each key, including its namespace.
-static GATES: Mutex<BTreeMap<LockKey, Vec<Arc<Gate>>>> = Mutex::new(BTreeMap::new());
+static GATES: Mutex<BTreeMap<StoredKey, Vec<Arc<Gate>>>> = Mutex::new(BTreeMap::new());
 
 struct Gate {
     client: Client,
@@ -50,9 +50,7 @@ struct Gate {
 
 /// The cleanup's end of a gate. Dropping it removes the gate.
 pub(super) struct GateKeeper {
-    /// With its namespace, as in [`GATES`].
-    full_key: LockKey,
-    key: LockKey,
+    key: StoredKey,
     gate: Arc<Gate>,
     closed_until: watch::Sender<Instant>,
     /// `None` after the warning.
@@ -65,11 +63,11 @@ impl GateKeeper {
         let (sender, receiver) = watch::channel(Instant::now() + LONGEST_SILENCE);
         let gate = Arc::new(Gate { client, closed_until: receiver });
 
-        let full_key = key_of(lock);
-        GATES.lock().entry(full_key.clone()).or_default().push(Arc::clone(&gate));
+        let key = key_of(lock);
+        GATES.lock().entry(key.clone()).or_default().push(Arc::clone(&gate));
 
         let warns_from = Some(Instant::now() + WARN_AFTER);
-        Self { full_key, key: lock.key().clone(), gate, closed_until: sender, warns_from }
+        Self { key, gate, closed_until: sender, warns_from }
     }
 
     /// Records that the upsert still seems to run. This closes a gate that has opened meanwhile.
@@ -79,9 +77,9 @@ impl GateKeeper {
 
         let is_due = self.warns_from.take_if(|from| now >= *from).is_some();
         let kind = Kind::new("keys whose upserts wait for a cancelled one");
-        if is_due && driver.warnings().admit(kind, &self.key) {
+        if is_due && driver.warnings().admit(kind, self.key.key()) {
             log::warn!(
-                key = %self.key,
+                key = %self.key.key(),
                 "a cancelled upsert seems to be stuck on MongoDB, so this client's next upserts \
                  under the key wait for it, for at most 120 s; look for an open transaction that \
                  has inserted the document, or for a very slow server"
@@ -93,11 +91,11 @@ impl GateKeeper {
 impl Drop for GateKeeper {
     fn drop(&mut self) {
         let mut all = GATES.lock();
-        let Some(gates) = all.get_mut(&self.full_key) else { return };
+        let Some(gates) = all.get_mut(&self.key) else { return };
 
         gates.retain(|other| !Arc::ptr_eq(other, &self.gate));
         if gates.is_empty() {
-            all.remove(&self.full_key);
+            all.remove(&self.key);
         }
     }
 }
@@ -127,7 +125,7 @@ impl Gate {
     }
 }
 
-fn key_of(lock: &LockGuard) -> LockKey {
+fn key_of(lock: &LockGuard) -> StoredKey {
     lock.manager().namespace.qualify(lock.key())
 }
 

@@ -13,6 +13,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
+        namespace::Namespace,
     },
     util::clock::Instant,
 };
@@ -29,7 +30,8 @@ impl Link {
             }
         }
 
-        match self.call(Call::find(&LockKey::new(PROBE_KEY)), Priority::Urgent, give_up).await {
+        let key = Namespace::default().qualify(&LockKey::new(PROBE_KEY));
+        match self.call(Call::find(&key), Priority::Urgent, give_up).await {
             Err(error) if is_key_denied(&error) => Ok(()),
             result => result.map(drop),
         }

@@ -41,7 +41,7 @@ pub(crate) struct RedisSettings {
     pub(crate) allows_eviction: bool,
     /// `connect` checks the eviction policy, so no connection needs to.
     pub(crate) is_checked_by_connect: bool,
-    /// It precedes each key that reaches the store, and the log leaves it out.
+    /// It precedes the key in each push.
     pub(crate) namespace: Namespace,
 }
 

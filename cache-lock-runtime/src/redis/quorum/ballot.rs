@@ -12,7 +12,7 @@ use crate::{
     },
     types::{
         error::{BackendError, BackendErrorKind},
-        key::LockKey,
+        namespace::StoredKey,
         owner::OwnerToken,
     },
     util::mutex::Mutex,
@@ -73,19 +73,19 @@ impl Seat {
 /// The ballots of the owner tokens that hold a lock. A key has several while a lost lease overlaps
 /// with its successor.
 #[derive(Default)]
-pub(super) struct Ballots(Mutex<HashMap<LockKey, Holders>>);
+pub(super) struct Ballots(Mutex<HashMap<StoredKey, Holders>>);
 
 type Holders = SmallVec<(OwnerToken, Ballot), 1>;
 
 impl Ballots {
-    pub(super) fn insert(&self, key: &LockKey, token: &OwnerToken, ballot: Ballot) {
+    pub(super) fn insert(&self, key: &StoredKey, token: &OwnerToken, ballot: Ballot) {
         self.0.lock().entry(key.clone()).or_default().push((token.clone(), ballot));
     }
 
     /// Changes a ballot, unless its token has ended. The token cannot end meanwhile.
     pub(super) fn update(
         &self,
-        key: &LockKey,
+        key: &StoredKey,
         token: &OwnerToken,
         change: impl FnOnce(&mut Ballot),
     ) {
@@ -97,7 +97,7 @@ impl Ballots {
     }
 
     /// Ends a token. Returns `None` if it holds no lock.
-    pub(super) fn remove(&self, key: &LockKey, token: &OwnerToken) -> Option<Ballot> {
+    pub(super) fn remove(&self, key: &StoredKey, token: &OwnerToken) -> Option<Ballot> {
         let mut ballots = self.0.lock();
         let of_key = ballots.get_mut(key)?;
         let position = of_key.iter().position(|(holder, _)| holder == token)?;

@@ -15,7 +15,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         fence::FencingToken,
-        key::LockKey,
+        namespace::StoredKey,
     },
     util::clock::Instant,
 };
@@ -36,7 +36,7 @@ impl Quorum {
     /// round finds no record.
     pub(super) async fn force_release(
         &self,
-        key: &LockKey,
+        key: &StoredKey,
         record: &[u8],
     ) -> Result<Option<FencingToken>, BackendError> {
         let lifetime = self.settings.fence_lifetime;
@@ -92,7 +92,7 @@ impl Quorum {
     /// the last confirmed extension.
     pub(super) async fn find(
         &self,
-        key: &LockKey,
+        key: &StoredKey,
         give_up: Instant,
     ) -> Result<Option<FoundRecord>, BackendError> {
         let members = &self.members;

@@ -13,7 +13,7 @@ use crate::{
     protocol::messages::{ReleaseOutcome, ReleaseRequest},
     redis::node::link::{Link, Order, Proof},
     store::Release,
-    types::{error::BackendError, key::LockKey, namespace::Namespace},
+    types::{error::BackendError, namespace::StoredKey},
     util::{clock::Instant, log, mutex::Mutex, throttle::Kind, warning},
 };
 
@@ -30,7 +30,7 @@ impl Quorum {
     }
 
     /// Releases a token for which no caller waits, if it still holds a lock.
-    pub(super) fn end(&self, key: &LockKey, request: &ReleaseRequest) {
+    pub(super) fn end(&self, key: &StoredKey, request: &ReleaseRequest) {
         if let Some(ballot) = self.held.remove(key, &request.token) {
             self.release_ballot(key, request, ballot, None);
         }
@@ -38,7 +38,7 @@ impl Quorum {
 
     pub(super) fn release_ballot(
         &self,
-        key: &LockKey,
+        key: &StoredKey,
         request: &ReleaseRequest,
         mut ballot: Ballot,
         caller: Option<Arc<dyn Release>>,
@@ -60,7 +60,6 @@ impl Quorum {
         };
         let ending = Arc::new(Ending {
             key: key.clone(),
-            namespace: self.settings.namespace.clone(),
             // There is no waiting list to yield to.
             request: ReleaseRequest { yields: false, ..request.clone() },
             servers: self.members.len(),
@@ -85,8 +84,7 @@ impl Quorum {
 
 /// What the releases of one token share.
 struct Ending {
-    key: LockKey,
-    namespace: Namespace,
+    key: StoredKey,
     request: ReleaseRequest,
     servers: usize,
     majority: usize,
@@ -156,7 +154,7 @@ struct ServerState {
 }
 
 impl Release for ServerRelease {
-    fn key(&self) -> &LockKey {
+    fn key(&self) -> &StoredKey {
         &self.ending.key
     }
 
@@ -222,8 +220,8 @@ impl Ending {
 
             let error = no_majority(cause.kind(), self.servers, &cause.to_string());
             let kind = Kind::named(warning::NOT_RELEASED, "failed releases");
-            let key = self.namespace.shown(&self.key);
-            if self.driver.warnings().admit(kind, &key) {
+            let key = self.key.key();
+            if self.driver.warnings().admit(kind, key) {
                 log::warn!(
                     warning = warning::NOT_RELEASED, %key, %error,
                     "lock not released yet; trying again"

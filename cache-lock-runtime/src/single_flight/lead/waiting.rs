@@ -133,7 +133,7 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
     pub(super) fn announce(&self) {
         let Ok(values) = &self.manager.backend.values else { return };
         let values = Arc::clone(values);
-        let key = self.id.key.clone();
+        let key = self.manager.namespace.qualify(&self.id.key);
         let give_up = self.manager.attempt_end(Instant::now(), self.settings.expire);
 
         self.manager.driver.spawn(async move {

@@ -16,7 +16,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
         label::Label,
-        namespace::Namespace,
+        namespace::{Namespace, StoredKey},
         owner::OwnerToken,
     },
 };
@@ -29,7 +29,7 @@ pub(super) struct Faults {
 }
 
 struct Unsent {
-    key: LockKey,
+    key: StoredKey,
     request: ReleaseRequest,
     /// Present if a caller waits for the retry.
     awaited: Option<Arc<dyn Release>>,
@@ -106,7 +106,7 @@ impl MemoryStore {
         let managers = self.managers();
         let names = managers.iter().map(|manager| manager.namespace.qualify(&key));
 
-        for name in BTreeSet::from_iter(names.chain([key.clone()])) {
+        for name in BTreeSet::from_iter(names.chain([Namespace::default().qualify(&key)])) {
             let mut records = self.records.lock();
             let token = records.by_key.remove(&name).and_then(|record| record.token);
             let shares = records.shared.remove(&name).unwrap_or_default();
@@ -119,7 +119,7 @@ impl MemoryStore {
     }
 
     /// Ends the leases of these holders in all managers of the store.
-    pub(super) fn report_loss(&self, name: &LockKey, holders: &[OwnerToken]) {
+    pub(super) fn report_loss(&self, name: &StoredKey, holders: &[OwnerToken]) {
         for Manager { namespace, on_loss, .. } in self.managers() {
             let Some(key) = namespace.strip(name.as_str()) else { continue };
             for token in holders {

@@ -9,7 +9,7 @@ use crate::{
         Acquisition, Backend, Batches, BoxFuture, Capabilities, Deadline, Event, FoundRecord,
         LocalStore as _, Operator, Pushes, Release, Response, Status, Store, Tickets,
     },
-    types::{error::BackendError, fence::FencingToken, key::LockKey},
+    types::{error::BackendError, fence::FencingToken, namespace::StoredKey},
     util::clock::Instant,
 };
 #[cfg(feature = "serde")]
@@ -65,7 +65,7 @@ impl Store for MemoryStore {
         }
     }
 
-    fn supports_set(&self, _: &[LockKey]) -> bool {
+    fn supports_set(&self, _: &mut dyn Iterator<Item = StoredKey>) -> bool {
         true
     }
 
@@ -81,7 +81,7 @@ impl Store for MemoryStore {
         self.respond(|| ())
     }
 
-    fn locate(&self, _: &LockKey, error: BackendError) -> BackendError {
+    fn locate(&self, _: &StoredKey, error: BackendError) -> BackendError {
         error
     }
 
@@ -89,13 +89,13 @@ impl Store for MemoryStore {
         None
     }
 
-    fn node(&self, _: &LockKey) -> String {
+    fn node(&self, _: &StoredKey) -> String {
         String::new()
     }
 
-    fn watch(&self, _: &LockKey) {}
+    fn watch(&self, _: &StoredKey) {}
 
-    fn pushes(&self, _: &LockKey) -> Pushes {
+    fn pushes(&self, _: &StoredKey) -> Pushes {
         Pushes::Possible
     }
 
@@ -112,13 +112,13 @@ impl Store for MemoryStore {
 }
 
 impl Operator for MemoryStore {
-    fn find<'a>(&'a self, key: &'a LockKey, _: Instant) -> Response<'a, Option<FoundRecord>> {
+    fn find<'a>(&'a self, key: &'a StoredKey, _: Instant) -> Response<'a, Option<FoundRecord>> {
         self.respond(|| self.find(key))
     }
 
     fn force_release<'a>(
         &'a self,
-        key: &'a LockKey,
+        key: &'a StoredKey,
         token: &'a [u8],
         _: Instant,
     ) -> Response<'a, Option<FencingToken>> {
@@ -163,7 +163,7 @@ impl Values for MemoryStore {
     }
 
     /// The waiters need no notification, since their turns take no time.
-    fn announce<'a>(&'a self, _: &'a LockKey, _: Instant) -> Response<'a, ()> {
+    fn announce<'a>(&'a self, _: &'a StoredKey, _: Instant) -> Response<'a, ()> {
         self.respond(|| ())
     }
 }

@@ -6,8 +6,8 @@ use std::{collections::HashMap, time::Duration};
 use crate::{
     protocol::messages::{AcquireRequest, AcquireResponse, Busy},
     types::{
-        key::LockKey,
         kind::{Contention, Lane},
+        namespace::StoredKey,
         owner::OwnerToken,
     },
     util::clock::Instant,
@@ -19,7 +19,7 @@ use crate::{
 const STALE_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct WaitingLists(HashMap<LockKey, Vec<Member>>);
+pub(super) struct WaitingLists(HashMap<StoredKey, Vec<Member>>);
 
 struct Member {
     token: OwnerToken,
@@ -38,7 +38,7 @@ pub(super) fn reserved(request: &AcquireRequest) -> AcquireResponse {
 }
 
 impl WaitingLists {
-    fn members(&self, key: &LockKey) -> impl Iterator<Item = &Member> {
+    fn members(&self, key: &StoredKey) -> impl Iterator<Item = &Member> {
         self.0.get(key).into_iter().flatten()
     }
 
@@ -113,7 +113,7 @@ impl WaitingLists {
         list.sort_by_key(|member| member.arrived);
     }
 
-    pub(super) fn leave(&mut self, key: &LockKey, token: &OwnerToken) {
+    pub(super) fn leave(&mut self, key: &StoredKey, token: &OwnerToken) {
         let Some(list) = self.0.get_mut(key) else { return };
         list.retain(|member| member.token != *token);
         if list.is_empty() {

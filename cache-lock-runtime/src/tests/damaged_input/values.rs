@@ -83,7 +83,7 @@ fn tickets() {
 
     for_seeds(SEEDS, |random| {
         let key = key(random);
-        let record = tokens.next().kept(&key, Instant::now());
+        let record = tokens.next().kept(&key.as_str().into(), Instant::now());
         assert!(
             Owner::read(&record).is_some_and(|owner| owner.kept && owner.process == process::id())
         );

@@ -31,7 +31,7 @@ use crate::{
     },
     types::{
         fence::TokenRange,
-        key::LockKey,
+        namespace::StoredKey,
         owner::{OwnerToken, TokenSource, is_kept},
         shares::Shares,
     },
@@ -85,7 +85,7 @@ pub(crate) type Tokens = HashMap<Token, OwnerToken>;
 pub(crate) struct ReplayServer {
     connection: Connection,
     inboxes: Vec<Subscriber>,
-    pub(crate) key: LockKey,
+    pub(crate) key: StoredKey,
     records: Records,
     /// Maps the model's fencing tokens to real ones.
     fencing_tokens: HashMap<u16, i64>,
@@ -139,7 +139,7 @@ impl ReplayServer {
         Self {
             connection: connect(&url),
             inboxes,
-            key: LockKey::from("replayed"),
+            key: StoredKey::from("replayed"),
             records: Records::default(),
             fencing_tokens: HashMap::new(),
             last_fencing_token: 0,
@@ -485,9 +485,9 @@ impl ReplayServer {
         };
 
         let expected = match push {
-            ModelPush::Grant(_) => Push::Grant { key, token },
-            ModelPush::Demand(_) => Push::Demand { key, token },
-            ModelPush::Yielded(_) => Push::Yielded { key, token },
+            ModelPush::Grant(_) => Push::Grant { key: key.key().clone(), token },
+            ModelPush::Demand(_) => Push::Demand { key: key.key().clone(), token },
+            ModelPush::Yielded(_) => Push::Yielded { key: key.key().clone(), token },
         };
         *real == expected
     }

@@ -1,6 +1,7 @@
 //! Tests how keys are built, escaped and validated.
 
 use super::*;
+use crate::types::namespace::StoredKey;
 
 fn key(text: &str) -> LockKey {
     LockKey::new(text)
@@ -138,8 +139,11 @@ fn the_fence_lies_in_the_slot_of_the_lock_and_under_its_prefix() {
         (key("{eu}:room").part(42), "{eu}:room:42::fence"),
         (key("job:{job}"), "job:{job}::fence"),
     ] {
-        assert_eq!(lock.fence_key().to_string(), fence);
-        assert_eq!(lock.result_key().to_string(), fence.replace(":fence", ":result"));
+        assert_eq!(StoredKey::from(lock.as_str()).fence_key().to_string(), fence);
+        assert_eq!(
+            StoredKey::from(lock.as_str()).result_key().to_string(),
+            fence.replace(":fence", ":result")
+        );
         let slot_of_lock = hash_tag(lock.as_str()).unwrap_or(lock.as_str());
         assert_eq!(hash_tag(fence), Some(slot_of_lock));
     }
@@ -185,10 +189,11 @@ fn no_two_records_have_the_same_name() {
 }
 
 fn fence_of(key: &LockKey) -> String {
-    key.fence_key().to_string()
+    StoredKey::from(key.as_str()).fence_key().to_string()
 }
 
 fn records_beside(key: &LockKey) -> [String; 3] {
+    let key = StoredKey::from(key.as_str());
     [key.fence_key(), key.waiting_key(), key.result_key()].map(|name| name.to_string())
 }
 

@@ -4,13 +4,14 @@
 //! routes the script by its first key, so the other locks are written to the wrong server, and a
 //! second holder gets them on the right one.
 
+use std::borrow::Borrow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::RedisError;
 
 use crate::{
     redis::node::failure::is_cross_slot,
-    types::key::{LockKey, hashed_part},
+    types::{key::hashed_part, namespace::StoredKey},
 };
 
 /// The most leases that one script extends. With more, the server serves no other client for
@@ -97,7 +98,7 @@ impl Sharding {
 
     /// Whether one script may name all of these locks. A proxy may ignore hash tags, so there they
     /// do not help.
-    pub(crate) fn allows<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
+    pub(crate) fn allows(&self, mut keys: impl Iterator<Item: Borrow<StoredKey>>) -> bool {
         if self.may_be_proxy() {
             return false;
         }
@@ -106,8 +107,7 @@ impl Sharding {
             return true;
         }
 
-        let mut tags = keys.map(|key| hashed_part(key.as_str()));
-        let Some(first) = tags.next() else { return true };
-        tags.all(|tag| tag == first)
+        let Some(first) = keys.next() else { return true };
+        keys.all(|key| hashed_part(key.borrow().as_str()) == hashed_part(first.borrow().as_str()))
     }
 }

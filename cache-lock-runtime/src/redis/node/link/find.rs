@@ -12,7 +12,7 @@ use crate::{
         wire::{call::Call, reply::read_record},
     },
     store::FoundRecord,
-    types::{error::BackendError, key::LockKey},
+    types::{error::BackendError, namespace::StoredKey},
     util::clock::Instant,
 };
 
@@ -21,7 +21,7 @@ impl Link {
     /// both keys would fail while their slot migrates.
     pub(crate) async fn find(
         self: &Arc<Self>,
-        key: &LockKey,
+        key: &StoredKey,
         give_up: Instant,
     ) -> Result<Option<FoundRecord>, BackendError> {
         let send = |call| self.call(call, Priority::Acquisition, give_up);

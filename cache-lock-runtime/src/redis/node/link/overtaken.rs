@@ -11,13 +11,13 @@ use super::request::{AcquireForm, Request};
 use crate::{
     protocol::messages::{AcquireResponse, RequestKind},
     redis::wire::reply::{drop_refused_permit, read_acquired},
-    types::key::LockKey,
+    types::namespace::StoredKey,
     util::clock::Instant,
 };
 
 /// The number of such releases for each key.
 #[derive(Default)]
-pub(super) struct Overtaken(BTreeMap<LockKey, usize>);
+pub(super) struct Overtaken(BTreeMap<StoredKey, usize>);
 
 #[derive(PartialEq, Eq)]
 pub(super) enum Correction {
@@ -32,13 +32,13 @@ impl Overtaken {
         self.0.is_empty()
     }
 
-    pub(super) fn add(&mut self, keys: &[LockKey]) {
+    pub(super) fn add(&mut self, keys: &[StoredKey]) {
         for key in keys {
             *self.0.entry(key.clone()).or_default() += 1;
         }
     }
 
-    pub(super) fn remove(&mut self, keys: &[LockKey]) {
+    pub(super) fn remove(&mut self, keys: &[StoredKey]) {
         for key in keys {
             match self.0.get_mut(key) {
                 Some(count) if *count > 1 => *count -= 1,

@@ -73,7 +73,7 @@ impl Link {
 
         let link = Arc::clone(self);
         self.driver.spawn(async move {
-            let key = link.server.settings.namespace.shown(&tokens[0].0);
+            let key = tokens[0].0.key().clone();
             link.follow_up(first, tokens, order, proof, arrived).await;
             log::debug!(%key, "undid a request that got no response");
         });

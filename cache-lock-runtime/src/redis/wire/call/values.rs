@@ -6,7 +6,7 @@ use super::{Call, InFailover, milliseconds};
 use crate::{
     redis::wire::script::{self, LuaScript},
     store::values::{Read, ValueName},
-    types::{key::LockKey, owner::OwnerToken},
+    types::{namespace::StoredKey, owner::OwnerToken},
 };
 
 impl Call {
@@ -58,7 +58,7 @@ impl Call {
         }
     }
 
-    pub(crate) fn announce(key: &LockKey) -> Self {
+    pub(crate) fn announce(key: &StoredKey) -> Self {
         let mut call = Self::new(&script::ANNOUNCE, 2);
         call.arg(key.as_str()).record_names([key.waiting_key()]);
         call.lists = 1;
