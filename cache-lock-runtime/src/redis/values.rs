@@ -19,10 +19,7 @@ use redis::Value;
 
 use super::{
     RedisStore,
-    node::{
-        failure::unexpected,
-        link::{LARGEST_WINDOW, SMALLEST_WINDOW},
-    },
+    node::{failure::unexpected, link::SMALLEST_WINDOW},
     wire::{call::Call, cluster::slot_of, reply},
 };
 use crate::{
@@ -45,9 +42,10 @@ const USUAL_LIMIT: usize = 16 * 1024;
 /// The lowest limit of further reads.
 const LOWEST_LIMIT: usize = 256;
 /// The highest limit of a read in a large crowd, and in a small one. With more, a few large values of
-/// a prefix would leave room for too few reads of its small ones, and of missing ones. Between those
-/// limits, the running reads share the largest window.
+/// a prefix would leave room for too few reads of its small ones, and of missing ones.
 const HIGHEST_LIMITS: (usize, usize) = (4 * 1024, 64 * 1024);
+/// Between those, the running reads share the window, or else this many bytes, which take four round trips.
+const SHARED_BYTES: usize = 4 * SMALLEST_WINDOW;
 /// This many reads with the usual limit take a quarter of the smallest window.
 const FEW_READS: usize = 4;
 
@@ -62,7 +60,7 @@ const NO_EXPIRY: Value = Value::Int(-1);
 #[derive(Default)]
 pub(super) struct Reads {
     running: AtomicUsize,
-    /// The size of the largest recent value, or 0, by the hash of a prefix.
+    /// A size that few recent values exceed, or 0, by the hash of a prefix.
     sizes: [AtomicUsize; 32],
     /// The server has refused `GETRANGE`, which the minimal ACL lacks.
     lacks_range: AtomicBool,
@@ -91,11 +89,11 @@ impl Reads {
 }
 
 impl RunningRead<'_> {
-    fn method(&self, read: Read<'_>) -> Method {
+    fn method(&self, read: Read<'_>, window: usize) -> Method {
         let size = self.size.load(Relaxed);
         let lowest = if self.others < FEW_READS { USUAL_LIMIT } else { LOWEST_LIMIT };
-        let highest =
-            (LARGEST_WINDOW / (self.others + 1)).clamp(HIGHEST_LIMITS.0, HIGHEST_LIMITS.1);
+        let share = window.max(SHARED_BYTES) / (self.others + 1);
+        let highest = share.clamp(HIGHEST_LIMITS.0, HIGHEST_LIMITS.1);
         let limit = (size + size / 2).clamp(lowest, highest);
 
         let lacks_range = self.reads.lacks_range.load(Relaxed);
@@ -106,6 +104,9 @@ impl RunningRead<'_> {
             Method::Script(lowest)
         } else if self.others == 0 && is_large {
             Method::Get
+        } else if size > highest + highest / 2 {
+            // Most values then take a second request, so the first need not make room for them.
+            Method::Script(lowest)
         } else if size == 0 || size > highest || lacks_range {
             Method::Script(limit)
         } else {
@@ -113,10 +114,14 @@ impl RunningRead<'_> {
         }
     }
 
-    /// The figure falls slowly, since a prefix may have a few large values among small ones.
+    /// The figure falls slowly, so that it covers values of mixed sizes. It at most doubles, so that a
+    /// rare large value does not hold up the small ones.
     fn found(&self, size: usize) {
-        let earlier = self.size.load(Relaxed);
-        self.size.store(size.max(earlier - earlier.div_ceil(128)), Relaxed);
+        let figure = match self.size.load(Relaxed) {
+            0 => size,
+            earlier => size.clamp(earlier - earlier.div_ceil(64), 2 * earlier),
+        };
+        self.size.store(figure, Relaxed);
     }
 }
 
@@ -206,8 +211,8 @@ impl Values for RedisStore {
     ) -> Response<'a, Option<StoredValue>> {
         Box::pin(async move {
             let running = self.reads.begin(name.key.key());
-            let (text, remaining) =
-                self.read_value(name, running.method(read), read, give_up).await?;
+            let method = running.method(read, self.link(&name.key).server.window.load(Relaxed));
+            let (text, remaining) = self.read_value(name, method, read, give_up).await?;
             if text == Value::Nil {
                 running.found(0);
                 return Ok(None);

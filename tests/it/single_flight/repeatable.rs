@@ -36,6 +36,7 @@ simulated! {
         process_computes_once_beside_a_holder_that_does_not_finish,
         waiter_behind_a_hung_computation_gets_contended,
         waiters_get_the_record_of_a_slow_holder,
+        lone_caller_does_not_watch_a_slow_holder,
         views_are_served_in_a_lasting_overload,
         burst_is_no_outage,
         flight_computes_during_and_after_a_drain,
@@ -315,6 +316,20 @@ async fn waiters_get_the_record_of_a_slow_holder() {
         assert_eq!(value, Some(1), "the call at {tenth}00 ms");
         assert!(ended <= ms(5120).max(ms(tenth * 100 + 20)), "{tenth}00 ms: {ended:?}");
     }
+}
+
+async fn lone_caller_does_not_watch_a_slow_holder() {
+    let (server, proxy, locks) = behind_proxy().await;
+    let holder = LockManager::connect(&server.url()).await.expect("it runs");
+    let _held = holder.acquire("room", &PATIENT).await.expect("it is free");
+
+    let requests = async || {
+        sleep(ms(100)).await;
+        let before = proxy.commands();
+        sleep(ms(3000)).await;
+        Ok::<_, Failed>(proxy.commands() - before)
+    };
+    assert_eq!(locks.single_flight("room", &CACHE, requests).await.ok(), Some(0));
 }
 
 /// The views ask for four times what the link carries, and a client waits for 1.5 s.

@@ -30,6 +30,7 @@ simulated! {
         repeated_burst_takes_one_round_trip,
         hits_of_mixed_sizes_take_one_request,
         one_large_value_does_not_slow_its_prefix,
+        large_value_among_small_ones_costs_them_no_round_trip,
         hit_behind_another_read_outlasts_a_short_timeout,
         user_with_the_minimal_rights_reads_each_size,
         value_that_outgrows_its_limit_is_read_whole;
@@ -137,19 +138,22 @@ async fn read_repeatedly(locks: &LockManager, pages: Range<usize>, size: usize, 
     .await;
 }
 
-/// Small hits hardly wait even on such a link, which must not let more of the large ones through.
+/// Small hits hardly wait even on such a link, and after a large value each counts as large. That must
+/// not let more of the large ones through.
 async fn readers_on_a_slow_link_cost_no_lease() {
     let server = RedisServer::start();
     let writer = connect(&server, server.port()).await;
     for_each(0..40, |page| write(writer.clone(), page, 60_000)).await;
-    for_each(40..240, |page| write(writer.clone(), page, 10)).await;
+    for_each(40..80, |page| write(writer.clone(), page, 10)).await;
 
-    for small_hits in [0, 20] {
-        let link = Proxy::with_bandwidth(server.port(), 800_000);
+    for (large_hits, small_hits) in [(0, 0), (0, 20), (1, 3)] {
+        let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+        link.set_bandwidth(800_000);
         let locks = connect(&server, link.port()).await;
         let guard = locks.acquire("room", &PATIENT.expire(ms(2000))).await.expect("it is free");
 
-        read_repeatedly(&locks, 40..240, 10, small_hits).await;
+        read_repeatedly(&locks, 0..1, 60_000, large_hits).await;
+        read_repeatedly(&locks, 40..80, 10, small_hits).await;
         read_repeatedly(&locks, 0..40, 60_000, 4).await;
         assert_still_held(guard).await;
     }
@@ -305,6 +309,18 @@ async fn one_large_value_does_not_slow_its_prefix() {
     // At the limit of the large value, they would take 50.
     let taken = round_trips(for_each(1..200, |page| read(locks.clone(), page, 100))).await;
     assert!(taken <= 7, "{taken}");
+}
+
+async fn large_value_among_small_ones_costs_them_no_round_trip() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+    let locks = connect(&server, link.port()).await;
+    write(locks.clone(), 0, 50_000).await;
+    for_each(1..200, |page| write(locks.clone(), page, 100)).await;
+
+    read_repeatedly(&locks, 1..200, 100, 1).await;
+    read(locks.clone(), 0, 50_000).await;
+    assert_eq!(round_trips(read_repeatedly(&locks, 1..200, 100, 1)).await, 1);
 }
 
 async fn hit_behind_another_read_outlasts_a_short_timeout() {

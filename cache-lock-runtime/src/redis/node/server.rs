@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -110,6 +110,8 @@ pub(crate) struct Server {
     pub(crate) metrics: ConnectionMetrics,
     /// The port has replied on some connection, so it speaks the protocol.
     pub(super) has_replied: AtomicBool,
+    /// The bytes of values that its connection may have in flight, or 0 before the first reply.
+    pub(crate) window: AtomicUsize,
     /// The last connection attempt is waiting for the credentials provider.
     is_logging_in: AtomicBool,
     /// The port has accepted a connection since the last attempt began.
@@ -175,6 +177,7 @@ impl Server {
             tokens,
             metrics,
             has_replied: AtomicBool::new(false),
+            window: AtomicUsize::new(0),
             is_logging_in: AtomicBool::new(false),
             has_accepted: AtomicBool::new(false),
             connections: Arc::default(),

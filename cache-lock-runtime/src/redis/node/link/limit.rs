@@ -61,6 +61,15 @@ impl Limit {
         load < limit
     }
 
+    pub(super) fn get(&self) -> usize {
+        self.locks
+    }
+
+    /// Replaces the loads of the requests that were sent, for the next reply.
+    pub(super) fn set_load(&mut self, load: usize) {
+        self.was_reached = load >= self.locks;
+    }
+
     /// `was_first`: no other request is in flight.
     pub(super) fn note_sent(&mut self, load: usize, was_first: bool) {
         self.is_emptying &= !was_first;

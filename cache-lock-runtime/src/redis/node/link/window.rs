@@ -2,6 +2,11 @@
 //!
 //! A renewal waits behind all of them, so a slow link may carry only few. A cache on a quick link needs
 //! many more. Between those bounds, the window follows the rule of [`Limit`].
+//!
+//! A read counts as the largest size that it accepts, which may be far more than it gets. So a full window
+//! with quick replies shows nothing about the link, and only the bytes that have arrived let it grow.
+
+use redis::Value;
 
 use super::limit::Limit;
 use crate::util::clock::Instant;
@@ -12,28 +17,30 @@ pub(crate) const SMALLEST_WINDOW: usize = 256 * 1024;
 
 /// With more, a sudden fall of the bandwidth costs a default lease, and a burst of reads takes more of
 /// the server's memory. With less, a cache with many callers is slower.
-pub(crate) const LARGEST_WINDOW: usize = 16 * SMALLEST_WINDOW;
+const LARGEST_WINDOW: usize = 16 * SMALLEST_WINDOW;
 
 /// The unit of the limit, which lets it begin at the smallest window.
 const KIB: usize = 1024;
 
+/// The window grows only if this part of it arrives while one request is in flight. With a larger part,
+/// it stays too small for values of mixed sizes. With a smaller one, it outgrows a slow link.
+const USED_PART: usize = 8;
+
 pub(super) struct Window {
     bytes: usize,
+    /// The size of all replies so far. It wraps around.
+    pub(super) received: usize,
     /// It is separate from the limit on locks, which says nothing about the bandwidth.
     limit: Limit,
 }
 
 impl Window {
     pub(super) fn new() -> Self {
-        Self { bytes: 0, limit: Limit::new() }
+        Self { bytes: 0, received: 0, limit: Limit::new() }
     }
 
     pub(super) fn has_room(&self) -> bool {
-        match self.bytes {
-            ..SMALLEST_WINDOW => true,
-            LARGEST_WINDOW.. => false,
-            bytes => self.limit.allows(bytes / KIB),
-        }
+        self.bytes < self.size()
     }
 
     /// A request that is sent now waits behind many values.
@@ -41,12 +48,32 @@ impl Window {
         self.bytes >= SMALLEST_WINDOW
     }
 
-    pub(super) fn note_sent(&mut self, bytes: usize, was_first: bool) {
-        self.bytes += bytes;
-        self.limit.note_sent(self.bytes / KIB, was_first);
+    pub(super) fn size(&self) -> usize {
+        (self.limit.get() * KIB).clamp(SMALLEST_WINDOW, LARGEST_WINDOW)
     }
 
-    pub(super) fn note_reply(&mut self, sent_at: Instant, now: Instant, is_sample: bool) {
+    pub(super) fn note_sent(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
+    /// `earlier` is what had been received when the request was sent.
+    pub(super) fn note_reply(
+        &mut self,
+        reply: &Value,
+        earlier: usize,
+        sent_at: Instant,
+        now: Instant,
+        is_sample: bool,
+    ) {
+        // A script returns a value together with its remaining time.
+        if let Value::BulkString(text) = reply.as_sequence().and_then(<[_]>::first).unwrap_or(reply)
+        {
+            self.received = self.received.wrapping_add(text.len());
+        }
+
+        // A limit above the largest window would take several round trips to come down.
+        let load = self.received.wrapping_sub(earlier).saturating_mul(USED_PART);
+        self.limit.set_load(load.min(LARGEST_WINDOW - 1) / KIB);
         self.limit.note_reply(sent_at, now, is_sample);
     }
 
