@@ -16,7 +16,7 @@ use cache_lock::{
     SingleFlightError, single_flight::Recorded,
 };
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The lease survives an outage of Redis of 35 s.
 const LOCK: LockOptions = LockOptions::new().timeout(HOUR).expire(Duration::from_secs(70));

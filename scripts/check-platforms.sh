@@ -25,15 +25,14 @@ script_of() { # CRATE LIBRARY
     echo "target.$windows.${2}_${version//./_}"
 }
 
-# The MongoDB driver needs AWS-LC, and our dev-dependencies need ring. A check links nothing, so it
-# can skip their build scripts, which Cargo does if the configuration has their output.
+# The MongoDB driver needs AWS-LC. A check links nothing, so it can skip that build script, which
+# Cargo does if the configuration has its output.
 echo "the services and examples on $windows"
 aws_lc=$(script_of aws-lc-sys aws_lc)
 without_c=(
     --target "$windows"
     --config "$aws_lc.rustc-cfg=['universal', 'aws_lc_has_native_private_seed']"
     --config "$aws_lc.include=''"
-    --config "$(script_of ring ring_core)_.rustc-link-lib=[]"
 )
 check --package guide --package in-axum --package shop --package seckill "${without_c[@]}"
 check --package cache-lock --examples --features mongodb,serde "${without_c[@]}"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what `scripts/test.sh` uses when it is run with the same arguments. That requires root
-# and apt. Without them, this script lists what is missing. It fails only without Rust, a C compiler
+# and apt. Without them, this script lists what is missing. It fails only without Rust, a C23 compiler
 # or Redis, or if the variable CI is set.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -62,6 +62,14 @@ install() {
     apt-get update -qq && apt-get install -y -qq --no-install-recommends "${apt[@]}" >/dev/null
 }
 
+# The tests compile small libraries for LD_PRELOAD.
+check_c23() {
+    cc -std=c23 -fsyntax-only -x c - <<<'static_assert(true);' 2>/dev/null && return
+
+    echo "the C compiler \`cc\` lacks C23; put GCC 16 first on the PATH, for example from conda-forge's package gcc=16" >&2
+    exit 1
+}
+
 if ! has cargo; then
     echo "missing: Rust; see https://rustup.rs" >&2
     exit 1
@@ -119,9 +127,11 @@ fi
 
 if [ -z "$missing" ]; then
     echo "no system package is missing"
+    check_c23
     exit
 fi
 if [ "$(id -u)" = 0 ] && has apt-get && install; then
+    check_c23
     exit
 fi
 
@@ -137,5 +147,6 @@ for required in "$redis" cc; do
         exit 1
     fi
 done
+check_c23
 fail_in_ci
 echo "the tests that need these are left out"

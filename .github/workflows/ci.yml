@@ -29,7 +29,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The fault lab builds the last release from the history.
           fetch-depth: 0
@@ -50,7 +50,7 @@ jobs:
           - { name: "Soak", mode: "--soak", command: "./scripts/test.sh --soak" }
           - { name: "Deliberate breaks", mode: "--all", command: "./scripts/fault-breaks.sh" }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The fault lab builds the last release from the history.
           fetch-depth: 0
@@ -65,7 +65,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install --profile minimal --component clippy "$RUSTUP_TOOLCHAIN"
@@ -88,7 +88,7 @@ jobs:
           - { server: "Valkey 8.1", image: "valkey/valkey:8.1", program: valkey-server }
           - { server: "Valkey 9.0", image: "valkey/valkey:9.0", program: valkey-server }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/set-up
@@ -110,7 +110,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
@@ -121,7 +121,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
@@ -132,7 +132,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install --profile minimal --component clippy "$RUSTUP_TOOLCHAIN"

@@ -60,7 +60,7 @@ impl LockManager {
     /// # use cache_lock::{LockKey, LockManager, SingleFlight};
     /// # async fn ask_the_bank(currency: &str) -> Result<f64, !> { Ok(1.08) }
     /// # let locks = LockManager::in_memory();
-    /// let minute = Duration::from_secs(60);
+    /// let minute = Duration::from_mins(1);
     /// let rates = SingleFlight::new().record(minute).stale(minute).repeatable();
     ///
     /// let key = LockKey::new("rate").part("USD");
@@ -139,7 +139,7 @@ impl LockManager {
     /// # async fn migrate(token: FencingToken) -> Result<u32, !> { Ok(7) }
     /// # let locks = LockManager::in_memory();
     /// // Raise the version with each schema, or a release may find the old record and not migrate.
-    /// let once = SingleFlight::new().record(Duration::from_secs(600)).version(7);
+    /// let once = SingleFlight::new().record(Duration::from_mins(10)).version(7);
     /// let version =
     ///     locks.single_flight_fenced("schema", &once, |token| async move { migrate(token).await });
     /// assert_eq!(version.await?, 7);

@@ -42,7 +42,7 @@ pub struct ClockGuard {
 /// let locks = LockManager::in_memory();
 /// let _held = locks.lock("report").await?;
 ///
-/// let one_hour = LockOptions::new().timeout(Duration::from_secs(3600));
+/// let one_hour = LockOptions::new().timeout(Duration::from_hours(1));
 /// assert!(locks.acquire("report", &one_hour).await.unwrap_err().is_contended());
 /// # Ok(()) }
 /// ```

@@ -1,5 +1,6 @@
 //! Small tools that know nothing about locks.
 
+pub(crate) mod block_on;
 pub(crate) mod budget;
 pub(crate) mod catch_panic;
 pub(crate) mod clock;

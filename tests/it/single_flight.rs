@@ -36,7 +36,7 @@ use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::common::{poll::assert_pending, store::PATIENT};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 const LOCKED: SingleFlight = SingleFlight::new().lock(PATIENT);
 const LOCAL: SingleFlight<Local> = LOCKED.local();

@@ -36,7 +36,7 @@ const PROCESS: &str = "app-7.4242";
 const FENCE: i64 = 8_000_000_000_000_000;
 
 fn builder() -> LockManagerBuilder {
-    LockManager::builder().attempt_timeout(Duration::from_secs(60))
+    LockManager::builder().attempt_timeout(Duration::from_mins(1))
 }
 
 async fn connect(server: &RedisServer) -> LockManager {

@@ -15,7 +15,7 @@ use tokio::{
 
 use crate::common::poll::assert_pending;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[track_caller]
 fn assert_misuse<T>(result: Result<T, LockError>, advice: &str) {

@@ -6,6 +6,7 @@
 mod leaks;
 
 use std::{
+    assert_matches,
     pin::pin,
     task::{Context, Poll, Waker},
 };
@@ -28,7 +29,7 @@ fn ready<T>(future: impl Future<Output = T>) -> T {
 /// Counts the allocations of a call without a manager, which builds its key and then fails.
 fn allocations_of_the_key(call: impl Future<Output = Result<(), LockError>>) -> u64 {
     let AllocationInfo { count_total, count_current, .. } = measure(|| {
-        assert!(matches!(ready(call), Err(LockError::NoManager)));
+        assert_matches!(ready(call), Err(LockError::NoManager));
     });
     assert_eq!(count_current, 0);
     count_total

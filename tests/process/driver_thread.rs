@@ -17,7 +17,7 @@ fn threads() -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn thread_ends_with_last_handle_and_guard() {
     let server = RedisServer::start();
-    let options = LockOptions::new().expire(Duration::from_secs(60));
+    let options = LockOptions::new().expire(Duration::from_mins(1));
     for redis in [false, true] {
         let locks = if redis {
             LockManager::connect(&server.url()).await.expect("the server is there")
@@ -34,7 +34,7 @@ async fn thread_ends_with_last_handle_and_guard() {
         assert!(!guard.is_lost());
         assert_eq!(threads(), 1, "there is another handle");
         drop(clone);
-        guard.extend(Duration::from_secs(120)).await.expect("a guard keeps the manager alive");
+        guard.extend(Duration::from_mins(2)).await.expect("a guard keeps the manager alive");
         assert_eq!(threads(), 1);
         drop(guard);
         wait_until("the thread has ended", || threads() == 0);

@@ -7,7 +7,7 @@ use cache_lock::{LockError, LockKey, LockManager, LockOptions, private};
 use test_support::RedisServer;
 use tokio::runtime::{Builder, Runtime};
 
-const PATIENT: LockOptions = LockOptions::new().timeout(Duration::from_secs(60));
+const PATIENT: LockOptions = LockOptions::new().timeout(Duration::from_mins(1));
 
 fn current_thread() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")

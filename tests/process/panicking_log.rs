@@ -4,6 +4,7 @@
 //! This is a separate binary because its global subscriber panics at every event.
 
 use std::{
+    assert_matches,
     fmt::Debug,
     sync::{
         Arc, Mutex, Once,
@@ -112,7 +113,7 @@ impl Wake for PanickingWaker {
 
 /// Fails the test if it hangs.
 async fn with_timeout(test: impl Future<Output = ()>) {
-    tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test ends");
+    tokio::time::timeout(Duration::from_mins(1), test).await.expect("the test ends");
 }
 
 #[tokio::test]
@@ -212,7 +213,7 @@ async fn failed_release_is_retried() {
         let proxy = Proxy::start(server.port());
         let url = server.url_through(proxy.port());
         let locks = LockManager::connect(&url).await.expect("the server runs");
-        let options = LockOptions::new().timeout(Duration::ZERO).expire(Duration::from_secs(600));
+        let options = LockOptions::new().timeout(Duration::ZERO).expire(Duration::from_mins(10));
         let dropped = locks.acquire("dropped", &options).await.expect("the lock is free");
         let released = locks.acquire("released", &options).await.expect("the lock is free");
         proxy.refuse();
@@ -232,7 +233,7 @@ async fn failed_release_is_retried() {
 async fn panicking_waker_does_not_block_other_waiters() {
     with_timeout(async {
         let locks = LockManager::in_memory();
-        let long_wait = LockOptions::new().timeout(Duration::from_secs(600));
+        let long_wait = LockOptions::new().timeout(Duration::from_mins(10));
         let waker = Waker::from(Arc::new(PanickingWaker));
         let mut context = Context::from_waker(&waker);
         let mut guards = Vec::new();
@@ -261,7 +262,7 @@ async fn panicking_waker_does_not_block_other_waiters() {
         assert!(first_loss.as_mut().poll(&mut context).is_ready());
         for other in others {
             let refused = other.await.expect("the task does not panic");
-            assert!(matches!(refused, Err(LockError::ShutDown)), "{refused:?}");
+            assert_matches!(refused, Err(LockError::ShutDown));
         }
     })
     .await;
@@ -271,7 +272,7 @@ async fn panicking_waker_does_not_block_other_waiters() {
 async fn panicking_wakers_do_not_block_other_single_flight_callers() {
     with_timeout(async {
         let locks = LockManager::in_memory();
-        let long_wait = LockOptions::new().timeout(Duration::from_secs(600));
+        let long_wait = LockOptions::new().timeout(Duration::from_mins(10));
         let options = SingleFlight::new().lock(long_wait).local();
         let waker = Waker::from(Arc::new(PanickingWaker));
         let mut context = Context::from_waker(&waker);

@@ -2,7 +2,7 @@
 //! only one. The soak also builds it with only the feature `tls-no-provider`.
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, TlsConfig};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use test_support::RedisServer;
 
 async fn lock_on(server: &RedisServer) -> Result<(), LockError> {
@@ -24,8 +24,7 @@ async fn program_chooses_the_crypto_provider() {
         result => panic!("{result:?}"),
     }
 
-    #[allow(deprecated, reason = "any provider will do")]
-    let mut provider = ring::default_provider();
+    let mut provider = aws_lc_rs::default_provider();
     provider.cipher_suites.retain(|suite| suite.tls13().is_some());
     CryptoProvider::install_default(provider).expect("the manager has installed none");
     lock_on(&new).await.expect("the program's provider has TLS 1.3");

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use test_support::{Cluster, RedisServer, wait_until};
 
 use crate::{cache_lock, hold, json, manager};
@@ -64,7 +66,7 @@ fn doctor_checks_each_node() {
     }
     let text = cache_lock(&first.url(), &["doctor"]).stdout;
     let lines: Vec<_> = text.lines().filter(|line| line.ends_with("[eviction]")).collect();
-    assert!(matches!(lines[..], [only] if only.matches("redis://").count() == 6), "{text}");
+    assert_matches!(lines[..], [only] if only.matches("redis://").count() == 6, "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,7 +23,7 @@ use cache_lock::{LockGuard, LockManager, LockOptions};
 use serde_json::Value;
 use test_support::{LONG_LEASE, Output, RedisServer, Running, wait_until};
 
-const LONG: LockOptions = LockOptions::new().timeout(Duration::from_secs(60)).expire(LONG_LEASE);
+const LONG: LockOptions = LockOptions::new().timeout(Duration::from_mins(1)).expire(LONG_LEASE);
 
 /// Runs the command until it exits.
 fn cache_lock(url: &str, arguments: &[&str]) -> Output {

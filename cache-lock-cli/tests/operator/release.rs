@@ -15,7 +15,7 @@ async fn forced_release_takes_lock_and_raises_fence() {
     assert_eq!(outcome[0]["holder"]["process"], std::process::id());
     let number = outcome[0]["fence"].as_i64().expect("a number");
     assert!(number > guard.token().as_i64());
-    assert!(guard.extend(Duration::from_secs(60)).await.is_err(), "the holder learns of it");
+    assert!(guard.extend(Duration::from_mins(1)).await.is_err(), "the holder learns of it");
     let next = manager(&server.url()).await;
     let next = next.acquire("room:42", &LockOptions::new()).await.expect("it is free");
     assert!(next.token().as_i64() > number);
@@ -80,7 +80,7 @@ async fn lock_that_changes_hands_meanwhile_is_left_alone() {
     fs::write(decided, "").expect("the directory is writable");
     let output = running.finish();
     assert_eq!(output.code, Some(1), "{output:?}");
-    next.extend(Duration::from_secs(60)).await.expect("it is held");
+    next.extend(Duration::from_mins(1)).await.expect("it is held");
 }
 
 #[test]

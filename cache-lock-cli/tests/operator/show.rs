@@ -47,7 +47,7 @@ async fn record_without_expiry_comes_with_advice() {
 async fn kept_and_retainable_locks_are_labelled() {
     let server = RedisServer::start();
     let locks = manager(&server.url()).await;
-    let kept = LONG.hold_at_least(Duration::from_secs(60));
+    let kept = LONG.hold_at_least(Duration::from_mins(1));
     locks.run("job:1", &kept, async |_| ()).await.expect("it is free");
     let (_, shown) = json(&server.url(), &["show", "job:1"]);
     assert_eq!(shown[0]["lease"]["kept"], true, "{shown:?}");
@@ -91,7 +91,7 @@ async fn age_is_shown_or_said_to_be_unknown() {
 
     // The two lowest bits say that this holder has waited.
     let since_epoch = std::time::UNIX_EPOCH.elapsed().expect("it is later");
-    let serial = (since_epoch - Duration::from_secs(7200)).as_micros() & !3;
+    let serial = (since_epoch - Duration::from_hours(2)).as_micros() & !3;
     let waiter = format!("cl2:app-7.4242.00:{:016x}{serial:x}", 0);
     server.cli(&["SET", "room:2", &waiter, "PX", "60000"]);
     server.cli(&["SET", "room:3", "another library", "PX", "60000"]);

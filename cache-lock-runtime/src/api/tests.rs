@@ -8,7 +8,7 @@ use test_support::{LONG_LEASE, RedisServer, wait_until};
 use super::manager::{LockManager, LockManagerBuilder};
 use crate::types::options::LockOptions;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 const DEFAULTS: LockOptions = LockOptions::new();
 const FENCE: &str = "room:{room}:fence";
 

@@ -19,6 +19,7 @@ pub const MOST_ITEMS: usize = 1000;
 /// # Panics
 /// If it is 0.
 #[must_use]
+#[track_caller]
 pub const fn check_at_most(items: usize) -> usize {
     assert!(items > 0, "`combine_at_most` must be at least 1");
     items
@@ -91,6 +92,7 @@ pub type FleetName = Option<&'static str>;
 /// # Panics
 /// Without the feature `serde`.
 #[must_use]
+#[track_caller]
 pub const fn check_fleet(name: &'static str) -> FleetName {
     if !cfg!(feature = "serde") {
         panic!(

@@ -171,7 +171,7 @@ mod tests {
         let pause = after(later, backoff.polling(later, None));
         assert!(pause >= Duration::from_micros(15_625) && pause < Duration::from_micros(31_250));
 
-        let far = START + Duration::from_secs(3600);
+        let far = START + Duration::from_hours(1);
         assert!(after(far, backoff.polling(far, None)) < LONGEST_PAUSE);
         let left = Some(Duration::from_millis(3));
         assert!(after(far, backoff.polling(far, left)) <= Duration::from_millis(4));

@@ -18,13 +18,12 @@ fn installed_provider_serves_both_clients() {
 }
 
 #[test]
-fn missing_provider_fails_as_the_manual_says() {
-    let message = if cfg!(feature = "tls") {
-        "Could not automatically determine the process-level CryptoProvider"
-    } else {
-        "TLS needs a crypto provider"
-    };
-
+fn only_the_feature_tls_needs_no_installed_provider() {
     let output = run(&[]);
-    assert!(output.stderr.contains(message), "{output:?}");
+
+    if cfg!(feature = "tls") {
+        assert_eq!((output.code, output.stdout.trim()), (Some(0), "1"), "{output:?}");
+    } else {
+        assert!(output.stderr.contains("TLS needs a crypto provider"), "{output:?}");
+    }
 }

@@ -213,7 +213,7 @@ async fn kill_holder(program: &str, name: &str, sales: i32) {
             time::sleep(Duration::from_millis(10)).await;
         }
     };
-    time::timeout(Duration::from_secs(60), first_sales).await.expect("the program sells");
+    time::timeout(Duration::from_mins(1), first_sales).await.expect("the program sells");
 
     let key = format!("{name}:stock:phone");
     wait_until("it holds the lock", || redis.cli(&["EXISTS", &key]) == "1");

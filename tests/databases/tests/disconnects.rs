@@ -19,8 +19,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 const STOCK: i32 = 400;
 const BUYERS: usize = 60;
 const WRITE: Duration = Duration::from_millis(100);
-const PATIENT: LockOptions =
-    LockOptions::new().timeout(Duration::from_secs(120)).expire(LONG_LEASE);
+const PATIENT: LockOptions = LockOptions::new().timeout(Duration::from_mins(2)).expire(LONG_LEASE);
 
 #[derive(Clone)]
 struct Shop {

@@ -1,5 +1,7 @@
 //! The arguments of the attribute.
 
+use std::assert_matches;
+
 use tokio::time::Instant;
 
 use super::*;
@@ -111,7 +113,7 @@ async fn skip_if_locked_decides_only_busy() {
     assert_eq!(locks.scope(skip()).await.expect("busy is no error"), None);
     drop(held);
     locks.shutdown().await;
-    assert!(matches!(locks.scope(skip()).await, Err(LockError::ShutDown)));
+    assert_matches!(locks.scope(skip()).await, Err(LockError::ShutDown));
 }
 
 const SHORT: Duration = Duration::from_millis(100);
@@ -186,5 +188,5 @@ async fn inner() -> Result<(), LockError> {
 #[tokio::test]
 async fn nested_lock_fails_at_once() {
     let nested = LockManager::in_memory().scope(outer()).await;
-    assert!(matches!(nested, Err(LockError::Nested { .. })), "{nested:?}");
+    assert_matches!(nested, Err(LockError::Nested { .. }));
 }

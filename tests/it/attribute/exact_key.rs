@@ -1,5 +1,7 @@
 //! `exact_key`.
 
+use std::assert_matches;
+
 use super::*;
 
 struct Request(&'static str);
@@ -74,6 +76,6 @@ fn plain_function_takes_the_key_as_it_is() {
 async fn invalid_key_is_an_error() {
     for key in [String::new(), "a{".to_owned(), "{a}:fence".to_owned(), "x".repeat(20_000)] {
         let result = service().finishing(key).await;
-        assert!(matches!(result, Err(LockError::InvalidKey { .. })), "{result:?}");
+        assert_matches!(result, Err(LockError::InvalidKey { .. }));
     }
 }

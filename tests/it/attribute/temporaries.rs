@@ -26,7 +26,7 @@ async fn reads_settings(state: &tokio::sync::Mutex<Settings>) -> Result<(), Lock
 async fn waiter_does_not_keep_the_mutex_of_its_settings() {
     let locks = LockManager::in_memory();
     let holder = locks.lock("job").await.expect("free");
-    let options = LockOptions::new().timeout(Duration::from_secs(60));
+    let options = LockOptions::new().timeout(Duration::from_mins(1));
     let settings = Settings { locks, options, name: "job".to_owned(), permits: 2 };
     let state = tokio::sync::Mutex::new(settings);
 

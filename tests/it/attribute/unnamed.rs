@@ -44,7 +44,7 @@ async fn check(function: impl AsyncFnOnce(OwnedSemaphorePermit, Arc<Barrier>) ->
     assert_eq!(places.available_permits(), 0, "the body still runs");
 
     steps.wait().await;
-    assert_eq!(locks.drain(Duration::from_secs(60)).await, 0);
+    assert_eq!(locks.drain(Duration::from_mins(1)).await, 0);
     assert_eq!(places.available_permits(), 1);
 }
 

@@ -1,6 +1,7 @@
 //! The attribute on a plain `fn`.
 
 use std::{
+    assert_matches,
     cell::Cell,
     sync::{
         Arc,
@@ -30,7 +31,7 @@ fn is_held(store: &TestStore, key: &'static str) -> bool {
 #[cache_lock(prefix = "job", key = "{id}", bind = lock)]
 fn guarded(id: u64, store: &TestStore) -> Result<i64, LockError> {
     assert!(is_held(store, "job:7"));
-    lock.extend(Duration::from_secs(3600))?;
+    lock.extend(Duration::from_hours(1))?;
     Ok(lock.token().as_i64())
 }
 
@@ -156,7 +157,7 @@ fn leaves_release(locks: &LockManager, proxy: &Proxy) -> Result<(), LockError> {
 fn release_is_waited_for_unless_attribute_says_otherwise() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let builder = LockManager::builder().attempt_timeout(Duration::from_mins(1));
     let locks = builder.connect_lazy(&server.url_through(proxy.port())).expect("the URL is fine");
     // Load the scripts, so that a release takes a single request.
     locks.blocking().run("warm", &PATIENT, |_| ()).expect("it is free");
@@ -192,5 +193,5 @@ async fn plain_function_is_refused_in_task() {
     let store = TestStore::memory();
     let locks = store.manager().await;
     let error = locks.scope(async { guarded(7, &store) }).await.expect_err("it would block");
-    assert!(matches!(error, LockError::InAsyncCode), "{error}");
+    assert_matches!(error, LockError::InAsyncCode, "{error}");
 }

@@ -1,6 +1,7 @@
 //! Blocking sections, running alongside each other and alongside async sections.
 
 use std::{
+    assert_matches,
     sync::atomic::{AtomicBool, AtomicU32, Ordering},
     thread,
     time::Duration,
@@ -118,7 +119,7 @@ fn dropped_guard_frees_lock(store: TestStore) {
     wait_until("it is released", || store.records() == 0);
 }
 
-const LONGER: Duration = Duration::from_secs(3600);
+const LONGER: Duration = Duration::from_hours(1);
 
 fn release_returns_outcome(store: TestStore) {
     let (here, there) = two_managers(&store);
@@ -179,7 +180,7 @@ fn section_inside_of_its_own_is_refused(store: TestStore) {
             pollster::block_on(manager.acquire("job", &once)).expect_err("the same"),
         ];
         for error in nested {
-            assert!(matches!(error, LockError::Nested { .. }), "{error}");
+            assert_matches!(error, LockError::Nested { .. }, "{error}");
         }
         locks.run("another job", &PATIENT, |_| ()).expect("it is free");
     });
@@ -193,5 +194,5 @@ fn manager_that_was_shut_down_refuses(store: TestStore) {
     assert!(guard.is_lost());
     assert_eq!(store.records(), 0);
     let error = locks.acquire("job", &PATIENT).expect_err("it was shut down");
-    assert!(matches!(error, LockError::ShutDown), "{error}");
+    assert_matches!(error, LockError::ShutDown, "{error}");
 }

@@ -1,7 +1,7 @@
 //! The threads on which a blocking call may wait. In a tokio task it must not, and returns an
 //! error.
 
-use std::time::Duration;
+use std::{assert_matches, thread, time::Duration};
 
 use cache_lock::{LockError, LockManager, ReleaseOutcome};
 use test_support::{RedisServer, wait_until};
@@ -62,11 +62,11 @@ fn threads_that_may_block_wait() {
 /// Asserts that a blocking call is refused, and that the task continues unaffected.
 fn assert_refused(locks: &LockManager) {
     let error = hold(locks).expect_err("it would stop the runtime");
-    assert!(matches!(error, LockError::InAsyncCode), "{error}");
+    assert_matches!(error, LockError::InAsyncCode, "{error}");
     assert!(!error.is_retryable());
     assert!(has_budget_remaining());
     let error = locks.blocking().shutdown().expect_err("the same");
-    assert!(matches!(error, LockError::InAsyncCode), "{error}");
+    assert_matches!(error, LockError::InAsyncCode, "{error}");
 }
 
 #[test]
@@ -104,11 +104,11 @@ fn guard_that_reaches_a_task_is_released_in_the_background() {
     let server = RedisServer::start();
     let guard = manager(&server).blocking().acquire("job", &PATIENT).expect("it is free");
     current_thread().block_on(async {
-        let extended = guard.extend(Duration::from_secs(3600));
-        assert!(matches!(extended, Err(LockError::InAsyncCode)), "{extended:?}");
+        let extended = guard.extend(Duration::from_hours(1));
+        assert_matches!(extended, Err(LockError::InAsyncCode));
         assert!(!guard.is_lost());
         let released = guard.release();
-        assert!(matches!(released, Err(LockError::InAsyncCode)), "{released:?}");
+        assert_matches!(released, Err(LockError::InAsyncCode));
     });
     wait_until("it is released", || records(&server) == 0);
 }
@@ -120,4 +120,19 @@ fn try_lock_finds_what_lock_holds() {
     assert!(locks.try_lock("job").expect("no failure").is_none());
     guard.release().expect("no failure");
     assert!(locks.try_lock("job").expect("no failure").is_some());
+}
+
+/// Another thread may have called `unpark` to wake the caller's own loop.
+#[test]
+fn call_leaves_an_unpark_to_its_caller() {
+    let server = RedisServer::start();
+    let locks = manager(&server);
+
+    let caller = thread::spawn(move || {
+        thread::current().unpark();
+        hold(&locks).expect("it is free");
+        thread::park();
+    });
+    wait_until("the thread is unparked", || caller.is_finished());
+    caller.join().expect("no panic");
 }

@@ -1,6 +1,6 @@
 //! Callers that are cancelled, bodies that fail, and locks that are lost.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LostReason, OnLost};
 use test_support::wait_until;
@@ -111,7 +111,7 @@ async fn last_caller_cancels_the_body_without_its_runtime(store: TestStore) {
 async fn lone_call_gets_the_error_or_the_panic(store: TestStore) {
     let shop = Shop::open(&store).await;
     let failed = Arc::clone(&shop).sell(PATIENT, vec![1, FAILS]).await;
-    assert!(matches!(failed, Err(Error::OfBody)), "{failed:?}");
+    assert_matches!(failed, Err(Error::OfBody));
 
     let panicked = tokio::spawn(shop.sell(PATIENT, vec![1, PANICS])).await;
     let payload = panicked.expect_err("it panics").into_panic();
@@ -134,7 +134,7 @@ async fn failure_of_a_shared_body_is_logged_and_reaches_no_caller(store: TestSto
         }
 
         let logged = log.matching(|record| record.field("error").contains(text));
-        assert!(matches!(&logged[..], [only] if only.level == tracing::Level::WARN), "{logged:?}");
+        assert_matches!(&logged[..], [only] if only.level == tracing::Level::WARN, "{logged:?}");
     }
 }
 
@@ -184,7 +184,7 @@ async fn shutdown_refuses_waiting_calls(store: TestStore) {
         shop.wait_for_groups(1).await;
         let waiting = tokio::spawn(shop.call(&[2]).await);
         shop.locks.shutdown().await;
-        assert!(matches!(lock_error(waiting.await.expect("no panic")), LockError::ShutDown));
+        assert_matches!(lock_error(waiting.await.expect("no panic")), LockError::ShutDown);
         assert_eq!(store.records(), usize::from(on_lost == OnLost::Finish));
         shop.gate.add_permits(1);
         assert_eq!(running.await.expect("no panic").is_ok(), on_lost == OnLost::Finish);
@@ -216,7 +216,7 @@ fn current_thread() -> tokio::runtime::Runtime {
 #[test]
 fn call_outside_a_runtime_is_refused() {
     let sold = pollster::block_on(Shop::new(LockManager::in_memory(), 1).sell(PATIENT, vec![1]));
-    assert!(matches!(lock_error(sold), LockError::NoRuntime));
+    assert_matches!(lock_error(sold), LockError::NoRuntime);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod leaders;
 mod outages;
 
 use std::{
+    assert_matches,
     pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -232,7 +233,7 @@ async fn drain_waits_for_posted_calls(store: TestStore) {
     });
     for locks in [&leader, &member] {
         while locks.ping().await.is_ok() {}
-        assert!(matches!(shop.call(locks, &[3]).await, Err(Error::Lock(LockError::ShutDown))));
+        assert_matches!(shop.call(locks, &[3]).await, Err(Error::Lock(LockError::ShutDown)));
     }
 
     drop(holder);

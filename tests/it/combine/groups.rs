@@ -1,6 +1,7 @@
 //! Which calls form a group, and what its body sees.
 
 use std::{
+    assert_matches,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
     time::Duration,
 };
@@ -161,7 +162,7 @@ async fn body_sees_its_token_its_scope_and_only_its_own_lock(store: TestStore) {
         let again = LockOptions::new().reentrant(true).timeout(Duration::ZERO);
         let of_caller = LockManager::current()?.run("cart", &again, async |_| ()).await;
         assert!(of_caller.is_err_and(|error| error.is_contended()));
-        assert!(matches!(Box::pin(recurse()).await, Err(LockError::Nested { .. })));
+        assert_matches!(Box::pin(recurse()).await, Err(LockError::Nested { .. }));
         Ok(items)
     }
 

@@ -130,11 +130,11 @@ pub(crate) fn url_of(servers: &[RedisServer]) -> String {
 
 /// A long timeout, and a lease that outlasts it.
 pub(crate) const PATIENT: LockOptions =
-    LockOptions::new().timeout(Duration::from_secs(60)).expire(LONG_LEASE);
+    LockOptions::new().timeout(Duration::from_mins(1)).expire(LONG_LEASE);
 
 /// A lease of an hour, and a timeout that ends before [`guarded`] reports a hang.
 pub(crate) const LONG: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(50));
+    LockOptions::new().expire(Duration::from_hours(1)).timeout(Duration::from_secs(50));
 
 /// Tries once, and its lease outlasts the test.
 pub(crate) const ONCE: LockOptions = PATIENT.timeout(Duration::ZERO);
@@ -177,7 +177,7 @@ pub(crate) async fn release_best_effort(guard: LockGuard) {
 
 /// Turns a hang into a failure; far longer than any test takes on a busy machine.
 pub(crate) async fn guarded<F: Future>(test: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test does not hang")
+    tokio::time::timeout(Duration::from_mins(1), test).await.expect("the test does not hang")
 }
 
 /// Makes a module with a test of each function, on the store of that name: `async fn(TestStore)`.

@@ -1,6 +1,7 @@
 //! Requests of different callers that share a script.
 
 use std::{
+    assert_matches,
     pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -33,7 +34,7 @@ simulated! {
 }
 
 const CALLERS: usize = 100;
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const FOR_AN_HOUR: LockOptions = PATIENT.timeout(Duration::ZERO).expire(HOUR);
 
 type Acquired = Result<LockGuard, LockError>;
@@ -143,7 +144,7 @@ async fn bad_record_fails_only_its_caller() {
         [10, 20].map(|place| kind(&results[place])),
         [Some(BackendErrorKind::ForeignRecord); 2]
     );
-    assert!(matches!(results[30], Err(LockError::Contended { no_expiry: true, .. })));
+    assert_matches!(results[30], Err(LockError::Contended { no_expiry: true, .. }));
     assert_eq!(server.cli(&["EXISTS", "batch:20"]), "0");
 }
 
@@ -154,7 +155,7 @@ async fn missing_replica_fails_only_the_callers_that_got_a_lock() {
     let builder = LockManager::builder().replicas(1).attempt_timeout(Duration::from_secs(4));
     let locks = builder.connect_lazy(&server.url()).expect("it is a URL");
     let results = results(queue(&server, &locks, all_keys().take(3)).await).await;
-    assert!(matches!(results[0], Err(LockError::Contended { .. })), "{results:?}");
+    assert_matches!(results[0], Err(LockError::Contended { .. }), "{results:?}");
     assert_eq!((failed(&results), locks.stats().batched), (vec![0, 1, 2], 3));
 }
 
@@ -277,5 +278,5 @@ async fn fence_has_the_configured_lifetime() {
     }
 
     let refused = LockManager::builder().fence_lifetime(Duration::ZERO).connect_lazy(&server.url());
-    assert!(matches!(refused, Err(LockError::InvalidOption { option: "fence_lifetime", .. })));
+    assert_matches!(refused, Err(LockError::InvalidOption { option: "fence_lifetime", .. }));
 }

@@ -2,6 +2,7 @@
 //! released.
 
 use std::{
+    assert_matches,
     pin::pin,
     sync::{
         Arc,
@@ -66,10 +67,10 @@ async fn release_that_fails_leaves_outcome_alone() {
         for background in [false, true] {
             let builder = LockManager::builder().background_release(background);
             let value = run_without_release(&builder, fate, || 7).await;
-            assert!(matches!(value, Ok(7)), "{value:?}");
+            assert_matches!(value, Ok(7));
 
             let error = run_without_release(&builder, fate, || Err::<(), _>("sold out")).await;
-            assert!(matches!(error, Ok(Err("sold out"))), "{error:?}");
+            assert_matches!(error, Ok(Err("sold out")));
 
             let task = tokio::spawn(async move {
                 run_without_release(&builder, fate, || panic!("on purpose")).await
@@ -282,30 +283,30 @@ async fn no_body_without_lock(store: TestStore) {
     let once = PATIENT.timeout(Duration::ZERO);
     let body = async |_: &LockGuard| {
         let contended = refused(&there, "job", &once).await;
-        assert!(matches!(contended, LockError::Contended { .. }), "{contended}");
+        assert_matches!(contended, LockError::Contended { .. }, "{contended}");
         let nested = refused(&here, "job", &once).await;
-        assert!(matches!(nested, LockError::Nested { .. }), "{nested}");
+        assert_matches!(nested, LockError::Nested { .. }, "{nested}");
     };
     here.run("job", &PATIENT, body).await.expect("free");
 
     let option = refused(&here, "job", &once.expire(Duration::ZERO)).await;
-    assert!(matches!(option, LockError::InvalidOption { .. }), "{option}");
+    assert_matches!(option, LockError::InvalidOption { .. }, "{option}");
     let key = refused(&here, "", &once).await;
-    assert!(matches!(key, LockError::InvalidKey { .. }), "{key}");
+    assert_matches!(key, LockError::InvalidKey { .. }, "{key}");
 
     if let TestStore::Redis(server) = &store {
         server.stop();
         let silent = refused(&here, "job", &once).await;
-        assert!(matches!(silent, LockError::Backend { .. }), "{silent}");
+        assert_matches!(silent, LockError::Backend { .. }, "{silent}");
         server.kill();
         let dead = refused(&here, "job", &once).await;
-        assert!(matches!(dead, LockError::Backend { .. }), "{dead}");
+        assert_matches!(dead, LockError::Backend { .. }, "{dead}");
         let never = LockManager::builder().connect_lazy(&server.url()).expect("the URL is fine");
         let dead = refused(&never, "job", &once).await;
-        assert!(matches!(dead, LockError::Backend { .. }), "{dead}");
+        assert_matches!(dead, LockError::Backend { .. }, "{dead}");
     }
 
     here.shutdown().await;
     let shut_down = refused(&here, "job", &once).await;
-    assert!(matches!(shut_down, LockError::ShutDown), "{shut_down}");
+    assert_matches!(shut_down, LockError::ShutDown, "{shut_down}");
 }

@@ -38,7 +38,7 @@ on_each_store! {
 }
 
 /// Longer than any test, so a record that disappears was released and did not expire.
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const OPTIONS: LockOptions = LockOptions::new().expire(HOUR).timeout(HOUR);
 
 /// More polls than any uncontended call here needs.

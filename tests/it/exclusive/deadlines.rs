@@ -1,6 +1,6 @@
 //! The deadline of an acquisition, and the error that is returned at the deadline.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{BackendErrorKind, LockError, LockGuard, LockManager, LockOptions};
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP};
@@ -22,7 +22,7 @@ simulated! {
         server_unreachable_at_deadline_is_named;
 }
 
-const OPTIONS: LockOptions = LockOptions::new().expire(Duration::from_secs(3600));
+const OPTIONS: LockOptions = LockOptions::new().expire(Duration::from_hours(1));
 const FOR_EVER: LockOptions = OPTIONS.timeout(Duration::MAX);
 
 /// A server with a lock that is held, and a manager that reaches it through a proxy.
@@ -181,6 +181,6 @@ async fn times_out_of_range_are_refused() {
     }
     for attempt in [Duration::ZERO, Duration::MAX] {
         let built = LockManager::builder().attempt_timeout(attempt).in_memory(Default::default());
-        assert!(matches!(built, Err(LockError::InvalidOption { value, .. }) if value == attempt));
+        assert_matches!(built, Err(LockError::InvalidOption { value, .. }) if value == attempt);
     }
 }

@@ -129,7 +129,7 @@ async fn fence_is_kept_for_one_day() {
         let fence = "item:{item}:fence";
         assert_eq!(server.cli(&["GET", fence]), last.to_string());
         let left = server.cli(&["PTTL", fence]).parse().map(Duration::from_millis);
-        let (hour, left) = (Duration::from_secs(3600), left.expect("it has an end"));
+        let (hour, left) = (Duration::from_hours(1), left.expect("it has an end"));
         assert!(23 * hour < left && left <= 24 * hour, "{left:?}");
         assert_eq!(server.cli(&["DBSIZE"]), "1", "the fence is all that is left of an idle key");
     })

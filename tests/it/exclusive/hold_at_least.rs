@@ -34,7 +34,7 @@ simulated! {
         waiters_rarely_poll_kept_lock;
 }
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 on_each_store!(
     lock_is_taken_after_its_section,

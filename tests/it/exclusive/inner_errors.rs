@@ -2,6 +2,7 @@
 //! pass it on.
 
 use std::{
+    assert_matches,
     cell::{Cell, RefCell},
     ops::ControlFlow,
     time::Duration,
@@ -148,7 +149,10 @@ async fn each_kind_of_body_counts() {
     // The caller may be a body itself.
     each_kind().await;
     locks.run("user", &PATIENT, async |_| each_kind().await).await.expect("it is free");
-    let in_flight = async || Ok::<_, LockError>(each_kind().await);
+    let in_flight = async || {
+        each_kind().await;
+        Ok::<_, LockError>(())
+    };
     locks.single_flight("page", &SingleFlight::new().local(), in_flight).await.expect("it runs");
 }
 
@@ -217,7 +221,7 @@ async fn nested_call_has_taken_effect_except_in_a_term() {
 
     for (errors, has_run) in [(in_body.expect("it is free"), true), (in_term, false)] {
         for error in errors {
-            assert!(matches!(error, LockError::Nested { .. }), "{error:?}");
+            assert_matches!(error, LockError::Nested { .. });
             assert_eq!(error.may_have_taken_effect(), has_run, "{error:?}");
         }
     }
@@ -245,7 +249,7 @@ async fn failure_of_a_guard_counts_inside_a_body() {
 
     let extended = locks.run(KEY, &PATIENT, async |lock| {
         store.fail();
-        let extended = lock.extend(Duration::from_secs(7200)).await;
+        let extended = lock.extend(Duration::from_hours(2)).await;
         store.recover();
         extended
     });

@@ -1,6 +1,6 @@
 //! A body that requests a lock that it already holds would wait for itself.
 
-use std::panic::AssertUnwindSafe;
+use std::{assert_matches, panic::AssertUnwindSafe};
 
 use cache_lock::{LockError, LockGuard, LockManager};
 use tokio::{task::JoinSet, time::sleep};
@@ -134,7 +134,7 @@ async fn spawned_task_is_not_nested(store: TestStore) {
         tasks.join_next().await
     };
     let busy = locks.run("job", &PATIENT, body).await.expect("free");
-    assert!(matches!(busy, Some(Ok(Ok(true)))), "{busy:?}");
+    assert_matches!(busy, Some(Ok(Ok(true))));
 }
 
 async fn guard_alone_encloses_nothing(store: TestStore) {

@@ -21,7 +21,7 @@ simulated! {
         extension_never_makes_lease_shorter;
 }
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 on_each_store!(extension_makes_lease_longer, extension_has_limits,);
 

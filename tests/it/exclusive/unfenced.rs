@@ -32,7 +32,7 @@ on_each_store!(
 );
 
 /// A lease that never expires during a test.
-const HOUR: LockOptions = PATIENT.expire(Duration::from_secs(3600));
+const HOUR: LockOptions = PATIENT.expire(Duration::from_hours(1));
 
 async fn sections_of_both_kinds_exclude_each_other(store: TestStore) {
     let managers = [store.manager().await, store.manager().await];
@@ -93,8 +93,8 @@ async fn caller_that_needs_fencing_token_gets_one(store: TestStore) {
 async fn unfenced_lock_is_held_extended_and_lost_like_others(store: TestStore) {
     let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire_unfenced("room", &PATIENT).await.expect("it is free");
-    guard.extend(Duration::from_secs(3600)).await.expect("the server responds");
-    assert!(guard.remaining() > Duration::from_secs(3000) && !guard.is_lost());
+    guard.extend(Duration::from_hours(1)).await.expect("the server responds");
+    assert!(guard.remaining() > Duration::from_mins(50) && !guard.is_lost());
     let once = PATIENT.timeout(Duration::ZERO);
     let error = there.acquire_unfenced("room", &once).await.expect_err("it is held");
     assert!(error.is_contended(), "{error}");

@@ -1,6 +1,6 @@
 //! Waiting without pushes: the manager polls the server.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, LockManager};
 use test_support::{LONG_LEASE, Proxy, RedisServer, eventually};
@@ -335,7 +335,7 @@ async fn waiter_gets_lock_though_its_pass_was_never_sent() {
     };
 
     let error = overdue.await;
-    assert!(matches!(error, LockError::Backend { .. }), "{error:?}");
+    assert_matches!(error, LockError::Backend { .. });
 
     proxy.pass();
     proxy.cut();

@@ -13,7 +13,7 @@ use crate::common::{
 const ROUNDS: usize = 3;
 const PROCESSES: usize = 4;
 const CALLERS: usize = 250;
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_caller_of_each_process_has_its_turn() {

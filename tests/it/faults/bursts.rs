@@ -2,6 +2,7 @@
 //! gets its lock or an error that names the cause, and sends no unnecessary request.
 
 use std::{
+    assert_matches,
     collections::HashSet,
     future::Future,
     pin::pin,
@@ -88,7 +89,7 @@ async fn free_keys_of_burst_cost_one_request_each() {
     // Load the scripts and open a connection.
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
     let [requested, released, _] = requested_released_forgotten(&server);
-    let guards = outcomes(burst(&locks, KEYS, PATIENT.expire(Duration::from_secs(600)))).await;
+    let guards = outcomes(burst(&locks, KEYS, PATIENT.expire(Duration::from_mins(10)))).await;
     assert!(guards.iter().all(Result::is_ok), "{:?}", guards.iter().find(|guard| guard.is_err()));
     drop(guards);
     wait_until_idle(&locks).await;
@@ -127,7 +128,7 @@ async fn large_sets_at_once_are_all_acquired() {
 
 async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
     let (server, proxy, locks) = behind_proxy().await;
-    let once = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
+    let once = PATIENT.timeout(Duration::ZERO).expire(Duration::from_hours(1));
     let set = locks.acquire_all([1, 2].map(key), &PATIENT).await.expect("they are free");
     set.release().await.expect("the server replies");
     let monitor = Monitor::of(&server);
@@ -252,7 +253,7 @@ async fn callers_that_give_up_in_backlog_leave_nothing() {
 
 async fn lock_whose_pass_was_not_sent_is_released() {
     let (server, proxy, locks) = behind_proxy().await;
-    let hour = PATIENT.expire(Duration::from_secs(3600));
+    let hour = PATIENT.expire(Duration::from_hours(1));
     let guard = locks.acquire("room", &hour).await.expect("it is free");
 
     proxy.set(Direction::Replies, Fault::Hold);
@@ -324,7 +325,7 @@ async fn assert_one_request(options: LockOptions, attempt: Duration) {
     // A second request could still be on its way.
     sleep(delay + ROUND_TRIP).await;
     let calls: Vec<_> = monitor.calls(&server).into_iter().filter(|call| call.keys > 0).collect();
-    assert!(matches!(&calls[..], [call] if call.is_acquire()), "{calls:?}");
+    assert_matches!(&calls[..], [call] if call.is_acquire(), "{calls:?}");
 }
 
 async fn slow_server_gets_one_request() {
@@ -371,14 +372,14 @@ async fn slow_server_gets_one_background_release() {
 
 #[tokio::test]
 async fn background_release_on_blocked_runtime_is_sent() {
-    const LONG_ATTEMPT: Duration = Duration::from_secs(60);
+    const LONG_ATTEMPT: Duration = Duration::from_mins(1);
     let server = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
     // A grant may wait half an attempt for its replica; a release may not.
     let _replica = RedisServer::builder().replica_of(&server).start();
     wait_until("it replicates", || server.cli(&["INFO", "replication"]).contains("state=online"));
     let builder = LockManager::builder().attempt_timeout(LONG_ATTEMPT).replicas(1);
     let locks = builder.connect(&server.url()).await.expect("it runs");
-    let options = PATIENT.expire(Duration::from_secs(3600)).background_release(true);
+    let options = PATIENT.expire(Duration::from_hours(1)).background_release(true);
     guarded(locks.run("room", &options, async |_| ())).await.expect("it is free");
     let blocking = async move {
         let start = std::time::Instant::now();
@@ -441,7 +442,7 @@ async fn forbidden_key_holds_up_no_other_release() {
     const HELD: usize = 1_000;
     let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
-    let hour = PATIENT.expire(Duration::from_secs(3600));
+    let hour = PATIENT.expire(Duration::from_hours(1));
     let mut guards = outcomes(burst(&locks, HELD, hour)).await;
     guards.insert(HELD - 10, locks.acquire("forbidden", &hour).await);
     server.cli(&["ACL", "SETUSER", "app", "resetkeys", "~burst:*"]);

@@ -213,7 +213,7 @@ async fn holder_behind_replica_finds_primary() {
         })
     };
     let promoted = fail_over();
-    let extended = guard.extend(Duration::from_secs(7200)).await;
+    let extended = guard.extend(Duration::from_hours(2)).await;
     extended.expect("the primary is there again");
     promoted.await.expect("no panic");
     let promoted = fail_over();

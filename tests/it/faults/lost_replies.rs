@@ -1,6 +1,7 @@
 //! G6 over a bad network: a request whose reply was lost is recognised or taken back.
 
 use std::{
+    assert_matches,
     collections::BTreeMap,
     future::poll_fn,
     pin::pin,
@@ -50,8 +51,8 @@ simulated! {
 }
 
 /// A long lease, so a record that disappears was released and did not expire.
-const OPTIONS: LockOptions = LockOptions::new().expire(EXPIRE).timeout(Duration::from_secs(60));
-const EXPIRE: Duration = Duration::from_secs(3600);
+const OPTIONS: LockOptions = LockOptions::new().expire(EXPIRE).timeout(Duration::from_mins(1));
+const EXPIRE: Duration = Duration::from_hours(1);
 
 struct Network {
     server: RedisServer,
@@ -208,7 +209,7 @@ async fn release_whose_reply_is_lost_still_releases() {
         let start = Instant::now();
         let error = guard.release().await.expect_err("there is no reply");
         assert_eq!(start.elapsed(), ATTEMPT);
-        assert!(matches!(error, LockError::Backend { .. }), "{error}");
+        assert_matches!(error, LockError::Backend { .. }, "{error}");
 
         proxy.pass();
         network.assert_clean().await;

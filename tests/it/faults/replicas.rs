@@ -1,6 +1,9 @@
 //! One request under `replicas(1)` whose locks have different outcomes.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    assert_matches,
+    sync::{Arc, Mutex},
+};
 
 use cache_lock::{LockError, LockManager, LockOptions, LostReason};
 use futures_util::future::join_all;
@@ -107,7 +110,7 @@ async fn each_acquisition_of_a_batch_has_its_own_outcome() {
             join_all(keys.iter().map(|key| primary.locks.acquire(&**key, &OPTIONS))).await;
 
         for three in results.chunks(3) {
-            assert!(matches!(three[0], Err(LockError::Contended { .. })), "{three:?}");
+            assert_matches!(three[0], Err(LockError::Contended { .. }), "{three:?}");
             assert!(three[1].as_ref().is_err_and(|error| !error.is_retryable()), "{three:?}");
             match &three[2] {
                 Ok(_) => assert!(!lags),

@@ -2,6 +2,7 @@
 //! it later, so it must not start without the lock (G9).
 
 use std::{
+    assert_matches,
     pin::pin,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
     thread,
@@ -72,10 +73,8 @@ async fn body_does_not_start_after_its_lease_has_expired() {
     assert!(!has_run.load(SeqCst));
     assert_eq!(locks.stats().failed, 1);
     assert!(error.is_retryable() && !error.may_have_taken_effect());
-    assert!(
-        matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled),
-        "{error}"
-    );
+    assert_matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled,
+        "{error}");
 
     job(&locks, &has_run).await.expect("the lock is not kept for a job that has not run");
 }

@@ -2,6 +2,7 @@
 //! caller.
 
 use std::{
+    assert_matches,
     sync::{
         Arc, Barrier,
         atomic::{AtomicBool, Ordering},
@@ -313,7 +314,7 @@ async fn lease_of_unpolled_waiter_is_not_extended() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_thread_stops_no_caller_of_slow_server() {
     let server = RedisServer::start();
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let builder = LockManager::builder().attempt_timeout(Duration::from_mins(1));
     let locks = builder.connect(&server.url()).await.expect("the server runs");
     let (blocked, free) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
     let thread = std::thread::spawn({
@@ -412,5 +413,5 @@ async fn timeout_holds_while_a_grant_is_unclaimed() {
         waiter.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     };
     let outcome = guarded(without_driver(&locks, late_poll)).await;
-    assert!(matches!(outcome, Poll::Ready(Err(_))), "{outcome:?}");
+    assert_matches!(outcome, Poll::Ready(Err(_)));
 }

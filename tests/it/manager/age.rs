@@ -80,7 +80,7 @@ async fn unfenced_holders_wait_is_left_out_or_reported(store: TestStore) {
 
 async fn kept_lock_has_the_age_of_its_section(store: TestStore) {
     let locks = store.manager().await;
-    let options = RENEWED.hold_at_least(Duration::from_secs(60));
+    let options = RENEWED.hold_at_least(Duration::from_mins(1));
     locks.run("job", &options, async |_| sleep(ms(2100)).await).await.expect("it is free");
 
     sleep(ms(3000)).await;

@@ -1,6 +1,6 @@
 //! A manager that a thread has entered.
 
-use std::thread;
+use std::{assert_matches, thread};
 
 use cache_lock::{LockError, LockManager, MemoryStore, cache_lock};
 use tokio::task::yield_now;
@@ -33,7 +33,7 @@ async fn it_reaches_spawned_tasks_but_no_other_thread() {
     assert_eq!(thread::spawn(current).join().expect("it does not panic"), "");
 
     drop(guard);
-    assert!(matches!(in_own_task().await, Err(LockError::NoManager)));
+    assert_matches!(in_own_task().await, Err(LockError::NoManager));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,6 +1,7 @@
 //! Input as people type it gives the result of the clean form, or a message that names the cause.
 
 use std::{
+    assert_matches,
     ops::ControlFlow,
     sync::{
         Arc,
@@ -147,7 +148,7 @@ on_each_store_but_quorum!(ticket_is_adopted_with_whitespace_around_it);
 fn huge_ticket_is_refused_when_it_is_parsed() {
     let long = "x".repeat(1 << 20);
     for text in [format!("cl0:{long}k job"), format!("cl0:a:bk {long}")] {
-        assert!(matches!(text.parse::<LockTicket>(), Err(LockError::InvalidTicket)));
+        assert_matches!(text.parse::<LockTicket>(), Err(LockError::InvalidTicket));
     }
 }
 
@@ -239,8 +240,8 @@ async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
     let leader = campaign("free-chair".into());
     eventually("it leads", || has_led.load(SeqCst) && locks.in_hand().leases == 1).await;
     locks.shutdown().await;
-    assert!(matches!(candidate.await.expect("no panic"), Err(LockError::ShutDown)));
-    assert!(matches!(leader.await.expect("no panic"), Err(LockError::Lost { .. })));
+    assert_matches!(candidate.await.expect("no panic"), Err(LockError::ShutDown));
+    assert_matches!(leader.await.expect("no panic"), Err(LockError::Lost { .. }));
 }
 
 #[tokio::test]
@@ -258,17 +259,14 @@ async fn ticket_of_a_key_that_ends_in_whitespace_is_adopted() {
 
 #[tokio::test]
 async fn set_whose_prefixes_differ_in_their_holds_is_refused() {
-    let minute = LockOptions::new().hold_at_least(Duration::from_secs(60));
+    let minute = LockOptions::new().hold_at_least(Duration::from_mins(1));
     let builder = LockManager::builder().options_for("payout", minute).options_for("tax", minute);
     let locks = builder.in_memory(MemoryStore::new()).expect("it is valid");
 
     for other in ["account:1", "wallet:1"] {
         let keys = ["payout:1", other];
         let error = locks.acquire_all(keys, &LockOptions::new()).await.expect_err(other);
-        assert!(
-            matches!(error, LockError::InvalidOption { option: "hold_at_least", .. }),
-            "{error}"
-        );
+        assert_matches!(error, LockError::InvalidOption { option: "hold_at_least", .. }, "{error}");
 
         let own = LockOptions::new().hold_at_least(Duration::ZERO);
         drop(locks.acquire_all(keys, &own).await.expect("the call sets its own"));

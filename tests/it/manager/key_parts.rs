@@ -1,5 +1,7 @@
 //! A `LockKeyPart` that joins two values without a separator would give two resources one key.
 
+use std::assert_matches;
+
 use cache_lock::{
     LockError, LockKey, LockKeyPart, LockManager, PartWriter, SingleFlight, SingleFlightError,
     cache_lock,
@@ -25,7 +27,7 @@ const JOINED: Part = Part(|part| {
 #[track_caller]
 fn assert_refused(result: Result<(), LockError>) {
     let error = result.expect_err("the key is ambiguous");
-    assert!(matches!(error, LockError::InvalidKey { .. }), "{error:?}");
+    assert_matches!(error, LockError::InvalidKey { .. });
 
     let text = error.to_string();
     assert!(text.contains("separator") && text.contains("push_str"), "{text}");

@@ -1,5 +1,7 @@
 //! G12: a namespace covers all records of a manager, and appears nowhere in its API.
 
+use std::assert_matches;
+
 use cache_lock::{
     Contention, LockError, LockManager, LockManagerBuilder, LockOptions, LockTicket, LostReason,
     MemoryStore,
@@ -127,10 +129,7 @@ async fn cached_value_is_reported_as_other_data() {
     for options in [ONCE, PATIENT.timeout(ms(300))] {
         let unfenced = locks.acquire_unfenced("user:7", &options).await.expect_err("taken");
         for error in [unfenced, locks.acquire_read("user:7", &options).await.expect_err("taken")] {
-            assert!(
-                matches!(error, LockError::Contended { cause: Contention::ForeignValue, .. }),
-                "{error:?}"
-            );
+            assert_matches!(error, LockError::Contended { cause: Contention::ForeignValue, .. });
             assert!(error.to_string().contains("the key holds other data"), "{error}");
         }
     }
@@ -139,7 +138,7 @@ async fn cached_value_is_reported_as_other_data() {
     let ticket = locks.lock("order").await.expect("free").into_ticket().await.expect("no failure");
     let _adopted = locks.adopt(&ticket, &PATIENT).await.expect("it is kept");
     let error = locks.acquire("order", &ONCE).await.expect_err("taken");
-    assert!(matches!(error, LockError::Contended { cause: Contention::Holder, .. }), "{error:?}");
+    assert_matches!(error, LockError::Contended { cause: Contention::Holder, .. });
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Statistics and health checks.
 
+use std::assert_matches;
+
 use cache_lock::{LockError, LockManager, LockOptions, LockStats};
 use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
@@ -54,7 +56,7 @@ async fn store_is_there(store: TestStore) {
     locks.ping().await.expect("it responds");
     assert_eq!(store.records(), 0, "nothing is left of it");
     locks.shutdown().await;
-    assert!(matches!(locks.ping().await, Err(LockError::ShutDown)));
+    assert_matches!(locks.ping().await, Err(LockError::ShutDown));
 }
 
 #[tokio::test]
@@ -64,7 +66,7 @@ async fn server_that_has_gone_does_not_respond() {
     locks.ping().await.expect("it responds");
     drop(server);
     let error = locks.ping().await.expect_err("it does not");
-    assert!(matches!(error, LockError::Ping { .. }), "{error}");
+    assert_matches!(error, LockError::Ping { .. }, "{error}");
 }
 
 #[tokio::test]
@@ -72,6 +74,6 @@ async fn unreachable_servers_are_counted() {
     let locks = LockManager::builder().connect_lazy("redis://127.0.0.1:1").expect("the URL is one");
     let error =
         locks.try_acquire("job", &LockOptions::new()).await.expect_err("there is no server");
-    assert!(matches!(error, LockError::Backend { .. }), "{error}");
+    assert_matches!(error, LockError::Backend { .. }, "{error}");
     assert_eq!(locks.stats().failed, 1);
 }

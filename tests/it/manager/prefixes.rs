@@ -1,6 +1,6 @@
 //! Options that a manager has for all locks of a prefix.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{
     LockError, LockManager, LockOptions, MemoryStore, SingleFlight, SingleFlightError,
@@ -70,7 +70,7 @@ async fn timeout_of_prefix_bounds_each_kind_of_wait(store: TestStore) {
     let start = Instant::now();
     let flight = SingleFlight::new();
     let computed = here.single_flight("room:1", &flight, async || Ok::<_, ()>(1)).await;
-    assert!(matches!(computed, Err(SingleFlightError::Lock(LockError::Contended { .. }))));
+    assert_matches!(computed, Err(SingleFlightError::Lock(LockError::Contended { .. })));
     assert_timed_out(start);
 }
 
@@ -92,7 +92,7 @@ async fn lock_waits_and_try_lock_does_not(store: TestStore) {
 fn pattern_in_place_of_a_prefix_is_refused() {
     for prefix in ["suite:*", "suite*", "*", "suite:{id}"] {
         let error = build(&[(prefix, NONE)]).expect_err(prefix);
-        assert!(matches!(error, LockError::InvalidName { option: "options_for", .. }), "{error}");
+        assert_matches!(error, LockError::InvalidName { option: "options_for", .. }, "{error}");
         assert!(error.to_string().contains("literal prefix"), "{error}");
     }
 }
@@ -130,7 +130,7 @@ fn options_that_drop_hold_at_least_are_refused() {
         (&[("job:mail", other), ("job", HOLDS)], "`job:mail`"),
     ] {
         let error = build(calls).expect_err("a job would run twice");
-        assert!(matches!(error, LockError::InvalidOption { option: "hold_at_least", .. }));
+        assert_matches!(error, LockError::InvalidOption { option: "hold_at_least", .. });
         assert!(error.to_string().contains(named) && error.to_string().contains("zero"), "{error}");
     }
 }

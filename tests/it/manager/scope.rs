@@ -1,5 +1,7 @@
 //! The manager that the attribute finds. Its expansion calls `private`.
 
+use std::assert_matches;
+
 use cache_lock::{LockError, LockManager, LockManagerBuilder, MemoryStore, private};
 
 use crate::common::store::PATIENT;
@@ -37,7 +39,7 @@ async fn innermost_scope_counts() {
         assert_eq!(locks_of(stores).await, [1, 0]);
     };
     outer.scope(in_outer).await;
-    assert!(matches!(private::manager(), Err(LockError::NoManager)));
+    assert_matches!(private::manager(), Err(LockError::NoManager));
 }
 
 #[tokio::test]
@@ -45,7 +47,7 @@ async fn scope_does_not_cross_spawn() {
     let (locks, _) = manager();
     let in_scope = async {
         let task = tokio::spawn(async { private::manager().map(drop) });
-        assert!(matches!(task.await.expect("no panic"), Err(LockError::NoManager)));
+        assert_matches!(task.await.expect("no panic"), Err(LockError::NoManager));
         let own = private::manager().expect("the scope's");
         let task = async move { own.scope(async { private::manager().map(drop) }).await };
         tokio::spawn(task).await.expect("no panic").expect("a scope of its own");

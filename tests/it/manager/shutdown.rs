@@ -1,6 +1,7 @@
 //! The shutdown of a manager.
 
 use std::{
+    assert_matches,
     ops::ControlFlow,
     pin::pin,
     sync::{
@@ -285,7 +286,7 @@ async fn waiters_are_sent_away(store: TestStore) {
         }
         here.shutdown().await;
     });
-    assert!(matches!(waited, Err(LockError::ShutDown)), "{waited:?}");
+    assert_matches!(waited, Err(LockError::ShutDown));
     assert!(!guard.is_lost());
 }
 
@@ -293,9 +294,9 @@ async fn nothing_is_acquired_any_more(store: TestStore) {
     let locks = store.manager().await;
     locks.clone().shutdown().await;
     let acquired = locks.acquire("job", &PATIENT).await;
-    assert!(matches!(acquired, Err(LockError::ShutDown)), "{acquired:?}");
+    assert_matches!(acquired, Err(LockError::ShutDown));
     let tried = locks.try_acquire("job", &PATIENT).await;
-    assert!(matches!(tried, Err(LockError::ShutDown)), "{tried:?}");
+    assert_matches!(tried, Err(LockError::ShutDown));
     locks.shutdown().await;
     assert_eq!(store.records(), 0);
 }
@@ -370,7 +371,7 @@ async fn lock_that_comes_too_late_is_given_back() {
     assert_eq!(records(&server), 0, "it is given back");
 
     let acquired = task.await.expect("no panic");
-    assert!(matches!(acquired, Err(LockError::ShutDown)), "{acquired:?}");
+    assert_matches!(acquired, Err(LockError::ShutDown));
 }
 
 async fn shutdown_ends_though_server_is_silent() {
@@ -409,7 +410,7 @@ async fn after_shutdown_nothing_is_sent() {
         locks.shutdown().await;
         let before = (proxy.accepted(), proxy.commands());
         let error = locks.acquire("job", &PATIENT).await.expect_err("it has ended");
-        assert!(matches!(error, LockError::ShutDown), "{error}");
+        assert_matches!(error, LockError::ShutDown, "{error}");
         wait_until("nothing is in hand", || locks.in_hand().tasks == 0);
         assert_eq!((proxy.accepted(), proxy.commands()), before);
     }

@@ -1,6 +1,6 @@
 //! Keys from a request, which may be huge or contain control characters.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{
     FenceError, KeyProblem, LockError, LockKey, LockManager, LockOptions, LockTicket, MemoryStore,
@@ -43,8 +43,9 @@ async fn size_of_a_key_is_checked_before_any_other_work() {
         flown.map_err(SingleFlightError::into_inner),
     ] {
         let error = error.expect_err("the key is too long");
-        assert!(
-            matches!(error, LockError::InvalidKey { problem: KeyProblem::TooLong { .. }, .. }),
+        assert_matches!(
+            error,
+            LockError::InvalidKey { problem: KeyProblem::TooLong { .. }, .. },
             "{error}"
         );
     }

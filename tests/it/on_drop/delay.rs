@@ -1,6 +1,6 @@
 //! The lock delay: the lock of a body that was cut off stays held for one more second.
 
-use std::{future::pending, panic::AssertUnwindSafe, time::Duration};
+use std::{assert_matches, future::pending, panic::AssertUnwindSafe, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockManager, LockOptions, LostReason, OnDrop, SingleFlight, cache_lock,
@@ -156,7 +156,7 @@ async fn short_waits_behind_a_local_waiter_are_contended(store: TestStore) {
         let short_wait = async {
             let start = Instant::now();
             let refused = locks.acquire("job", &PATIENT.timeout(limit)).await;
-            assert!(matches!(refused, Err(LockError::Contended { .. })), "{refused:?}");
+            assert_matches!(refused, Err(LockError::Contended { .. }));
             assert_within(start.elapsed(), limit..=limit + ms(30));
         };
         let (waited, ()) = tokio::join!(biased; wait_for(&locks, "job"), short_wait);

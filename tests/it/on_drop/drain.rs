@@ -3,7 +3,7 @@
 mod local_flights;
 mod lost;
 
-use std::pin::pin;
+use std::{assert_matches, pin::pin};
 
 use cache_lock::SingleFlight;
 use tokio::time::{Instant, sleep};
@@ -44,9 +44,9 @@ async fn running_body_ends_while_other_calls_are_refused(store: TestStore) {
         let mut drain = pin!(job.locks.drain(Duration::MAX));
         assert!(poll_once(drain.as_mut()).await.is_none());
         for call in waiting.into_iter().chain([job.call(kind)]) {
-            assert!(matches!(call.await, Err(LockError::ShutDown)), "{kind:?}");
+            assert_matches!(call.await, Err(LockError::ShutDown), "{kind:?}");
         }
-        assert!(matches!(job.locks.ping().await, Err(LockError::ShutDown)));
+        assert_matches!(job.locks.ping().await, Err(LockError::ShutDown));
         assert!(other.is_locked("job:1").await);
         job.gate.add_permits(1);
         assert_eq!(drain.await, 0);
@@ -72,7 +72,7 @@ async fn running_body_still_acquires_locks(store: TestStore) {
             tokio::join!(job.locks.drain(Duration::MAX), async { drop(holder) }).0
         };
         let ended = tokio::join!(section, drain);
-        assert!(matches!(ended, (Ok(Ok(())), 0)), "{kind:?}: {ended:?}");
+        assert_matches!(ended, (Ok(Ok(())), 0), "{kind:?}: {ended:?}");
     }
 }
 
@@ -130,8 +130,8 @@ async fn warning_lists_at_most_100_keys() {
 #[test]
 fn unused_manager_drains_at_once() {
     let locks = LockManager::in_memory().blocking();
-    assert!(matches!(locks.drain(Duration::MAX), Ok(0)));
-    assert!(matches!(locks.lock("job"), Err(LockError::ShutDown)));
+    assert_matches!(locks.drain(Duration::MAX), Ok(0));
+    assert_matches!(locks.lock("job"), Err(LockError::ShutDown));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! The locks that enclose the caller of a task.
 
+use std::assert_matches;
+
 use super::*;
 use crate::common::store::guarded;
 
@@ -53,7 +55,7 @@ async fn as_same_user(job: &Job) -> Done {
 
 #[cache_lock(prefix = "job", on_drop = "finish", with = job.locks)]
 async fn reenters_twice(job: Arc<Job>) -> Done {
-    assert!(matches!(job.locks.lock("user").await, Err(LockError::Nested { .. })));
+    assert_matches!(job.locks.lock("user").await, Err(LockError::Nested { .. }));
     as_same_user(&job).await?;
     as_same_user(&job).await
 }

@@ -1,5 +1,7 @@
 //! Lost leases, failing bodies, and runtimes that do not run the task.
 
+use std::assert_matches;
+
 use cache_lock::{BackendErrorKind, MemoryStore};
 use tokio::time::sleep;
 
@@ -108,10 +110,8 @@ async fn task_that_never_starts_keeps_no_lock() {
         let options = PATIENT.timeout(Duration::from_millis(100));
         let job = Job::new(store.build(builder).await, options);
         let error = pollster::block_on(job.call(kind)).expect_err("the task cannot start");
-        assert!(
-            matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled),
-            "{error}"
-        );
+        assert_matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled,
+            "{error}");
         assert_eq!(store.records(), 0);
         job.gate.add_permits(1);
         guarded(async {
@@ -126,8 +126,8 @@ async fn task_that_never_starts_keeps_no_lock() {
 
 #[test]
 fn call_needs_a_runtime_until_its_body_ends() {
-    let job = Job::new(LockManager::in_memory(), PATIENT.hold_at_least(Duration::from_secs(3600)));
-    assert!(matches!(pollster::block_on(job.call(Kind::Exclusive)), Err(LockError::NoRuntime)));
+    let job = Job::new(LockManager::in_memory(), PATIENT.hold_at_least(Duration::from_hours(1)));
+    assert_matches!(pollster::block_on(job.call(Kind::Exclusive)), Err(LockError::NoRuntime));
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let call = runtime.block_on(job.start(job.call(Kind::Exclusive)));
     drop(runtime);

@@ -1,6 +1,7 @@
 //! `finish_bodies`: a dropped request continues until no body runs.
 
 use std::{
+    assert_matches,
     future::pending,
     ops::ControlFlow,
     sync::{Arc, Mutex},
@@ -357,7 +358,7 @@ async fn hung_body_is_cut_off_after_ten_leases(store: TestStore) {
     assert_within(shop.wait().await, 21 * SECOND..=21 * SECOND + ms(130));
 
     let warnings = dropped_bodies(&log);
-    assert!(matches!(&warnings[..], [one] if one.contains("`max_hold`")), "{warnings:?}");
+    assert_matches!(&warnings[..], [one] if one.contains("`max_hold`"), "{warnings:?}");
     assert_eq!(shop.locks.stats().lost, 0);
 }
 

@@ -1,7 +1,7 @@
 //! A shutdown between the acquisition and the task's first poll. The body never runs, so
 //! `hold_at_least` must not make other processes skip it.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use cache_lock::{LockError, LostReason, OnLost};
 use tokio::{runtime::Builder, time::timeout};
@@ -12,7 +12,7 @@ use crate::common::{
     store::{PATIENT, TestStore},
 };
 
-const HANG: Duration = Duration::from_secs(60);
+const HANG: Duration = Duration::from_mins(1);
 
 /// When the task gets its first poll.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ fn interrupt(kind: Kind, on_lost: OnLost, first_poll: FirstPoll) {
     let case = format!("{kind:?}, {on_lost:?}, {first_poll:?}");
     let runtime = Builder::new_current_thread().enable_time().build().expect("a runtime");
     let store = TestStore::memory();
-    let options = PATIENT.hold_at_least(Duration::from_secs(600)).on_lost(on_lost);
+    let options = PATIENT.hold_at_least(Duration::from_mins(10)).on_lost(on_lost);
     let job = Job::new(runtime.block_on(store.manager()), options);
 
     // The call acquires the lock and spawns its task, which the idle runtime does not poll.
@@ -50,8 +50,9 @@ fn interrupt(kind: Kind, on_lost: OnLost, first_poll: FirstPoll) {
     }
 
     let outcome = runtime.block_on(async { timeout(HANG, call).await }).expect("the call ends");
-    assert!(
-        matches!(outcome, Err(LockError::Lost { reason: LostReason::ShutDown, .. })),
+    assert_matches!(
+        outcome,
+        Err(LockError::Lost { reason: LostReason::ShutDown, .. }),
         "{case}: {outcome:?}"
     );
 

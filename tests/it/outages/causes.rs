@@ -2,6 +2,7 @@
 //! or gets an error that names the cause, and none hangs.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -380,10 +381,10 @@ async fn data_is_lost(lose: impl Fn(&RedisServer), noticed_within: Duration) {
     assert!(next.token() > first.token());
     assert_eq!(first.lost().await, LostReason::Gone);
     assert!(start.elapsed() <= noticed_within, "{:?}", start.elapsed());
-    assert!(matches!(
+    assert_matches!(
         second.extend(Duration::from_secs(6)).await,
         Err(LockError::Lost { reason: LostReason::Gone, .. })
-    ));
+    );
     assert_eq!(server.cli(&["EXISTS", "hall"]), "0", "what is gone is not made again");
 
     for guard in [first, second] {
@@ -468,7 +469,7 @@ async fn waiters_outlive_failed_save() {
     );
     let waiting = tokio::spawn({
         let locks = locks.clone();
-        let options = LockOptions::new().timeout(Duration::from_secs(60));
+        let options = LockOptions::new().timeout(Duration::from_mins(1));
         async move { locks.acquire("room", &options).await }
     });
     let requests = server.calls("evalsha");

@@ -1,7 +1,7 @@
 //! A section with `hold_at_least` that ends during an outage: who waits for the retries, for how
 //! long, and what is logged.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, ReleaseOutcome};
 use test_support::{Direction, Fault, Proxy, RedisServer, quorum_url, simulation::ROUND_TRIP};
@@ -231,7 +231,7 @@ async fn later_calls_report_the_outage_and_not_contention() {
             for _ in 0..10 {
                 sleep(2 * ATTEMPT).await;
                 let tried = locks.try_lock("job").await;
-                assert!(matches!(tried, Err(LockError::Backend { .. })), "{tried:?}");
+                assert_matches!(tried, Err(LockError::Backend { .. }));
             }
 
             proxy.cut();

@@ -168,7 +168,7 @@ async fn loss_is_noticed_on_runtime_without_timers() {
 
 /// A replica that has missed the extension becomes the primary.
 async fn extension_that_the_server_has_lost_is_restored() {
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     for options in [RENEWED, RENEWED.renew(false)] {
         let (server, proxy, locks) = behind_proxy().await;

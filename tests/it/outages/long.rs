@@ -1,7 +1,7 @@
 //! G6 over an outage that outlasts every request: a token that may hold the lock is released when
 //! the server is back, however long its lease would last.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, LockManager, LockOptions};
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP};
@@ -25,7 +25,7 @@ simulated! {
 const OUTAGE: Duration = ATTEMPT.saturating_mul(60);
 /// A long lease, so a record that disappears was released and did not expire.
 const OUTLASTS_OUTAGE: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::ZERO);
+    LockOptions::new().expire(Duration::from_hours(1)).timeout(Duration::ZERO);
 const SHORT: LockOptions =
     LockOptions::new().expire(Duration::from_millis(200)).timeout(Duration::from_millis(500));
 
@@ -105,7 +105,7 @@ async fn lock_of_lost_reply_is_released_after_outage() {
 
         begin(&network.proxy, outage);
         let error = acquire.await.expect("no panic").expect_err("the reply is lost");
-        assert!(matches!(error, LockError::Backend { .. }), "{error}");
+        assert_matches!(error, LockError::Backend { .. }, "{error}");
         network.assert_free_after_outage().await;
     }
 }
@@ -129,7 +129,7 @@ async fn old_token_of_lost_pass_is_released_after_outage() {
         drop(guard);
         let error = waiter.await.expect("no panic").expect_err("the server does not respond");
         assert_eq!(start.elapsed(), ms(500));
-        assert!(matches!(error, LockError::Backend { .. }), "{error}");
+        assert_matches!(error, LockError::Backend { .. }, "{error}");
         network.assert_free_after_outage().await;
     }
 }
@@ -143,7 +143,7 @@ async fn lock_whose_extension_got_no_reply_is_released_after_outage() {
     guard.extend(Duration::from_secs(2)).await.expect("it is held");
 
     network.proxy.set(Direction::Replies, Fault::Swallow);
-    guard.extend(Duration::from_secs(3600)).await.expect_err("the reply is lost");
+    guard.extend(Duration::from_hours(1)).await.expect_err("the reply is lost");
     eventually("the lease is long", || {
         network.server.cli(&["PTTL", "room"]).parse().is_ok_and(|left: u64| left > 1_000_000)
     })

@@ -1,6 +1,6 @@
 //! Ten times a key's capacity, from clients that wait 5 s.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, LockManager, LockOptions, OnDrop, cache_lock};
 use tokio::{
@@ -198,7 +198,7 @@ async fn rare_late_drops_are_no_overload(store: TestStore) {
         let holder = locks.run("hot", &OPTIONS, async |_| sleep(ms(4000)).await);
         let impatient = timeout(ms(4100), Kind::Plain.call(locks.clone(), OPTIONS));
 
-        assert!(matches!(tokio::join!(biased; holder, impatient), (Ok(()), Err(_))));
+        assert_matches!(tokio::join!(biased; holder, impatient), (Ok(()), Err(_)));
     }
     assert!(!has_warned(&log));
 }
@@ -214,7 +214,7 @@ async fn twenty_drops_right_after_a_long_wait_are_an_overload(store: TestStore) 
             let holder = locks.run(&*key, &options, async |_| sleep(waited).await);
             let late =
                 timeout(waited + held, locks.run(&*key, &options, async |_| sleep(BODY).await));
-            assert!(matches!(tokio::join!(biased; holder, late), (Ok(()), Err(_))));
+            assert_matches!(tokio::join!(biased; holder, late), (Ok(()), Err(_)));
         }
 
         wait_until_idle(&locks).await;

@@ -1,6 +1,6 @@
 //! Which calls `max_waiters` counts and refuses.
 
-use std::{fmt::Debug, ops::ControlFlow, time::Duration};
+use std::{assert_matches, fmt::Debug, ops::ControlFlow, time::Duration};
 
 use cache_lock::{Contention, LockError, LockManager, LockOptions, SingleFlight, cache_lock};
 use futures_util::future::join_all;
@@ -49,10 +49,8 @@ async fn start(locks: &LockManager, options: LockOptions) -> JoinHandle<Result<(
 fn assert_refused<T: Debug>(result: Result<T, LockError>, limit: u16) {
     let error = result.expect_err("the queue is full");
 
-    assert!(
-        matches!(error, LockError::Contended { cause, .. } if cause == Contention::MaxWaiters(limit)),
-        "{error}"
-    );
+    assert_matches!(error, LockError::Contended { cause, .. } if cause == Contention::MaxWaiters(limit),
+        "{error}");
     let message = format!("the limit is {limit} (`max_waiters`, or `permits`");
     assert!(error.to_string().contains(&message), "{error}");
     assert!(error.is_retryable() && !error.may_have_taken_effect());
@@ -118,7 +116,7 @@ async fn calls_without_a_limit_or_a_wait_are_not_counted(store: TestStore) {
     drop(single_try);
 
     let tried = locks.acquire("room", &once).await;
-    assert!(matches!(tried, Err(LockError::Contended { cause: Contention::Holder, .. })));
+    assert_matches!(tried, Err(LockError::Contended { cause: Contention::Holder, .. }));
     for call in calls {
         call.await.expect("no panic").expect("it was admitted");
     }
@@ -166,7 +164,7 @@ async fn reentrant_call_passes_a_full_queue(store: TestStore) {
         start(&locks, ONE).await;
         locks.run("room", &options, async |_| 7).await
     });
-    assert!(matches!(outer.await, Ok(Ok(7))));
+    assert_matches!(outer.await, Ok(Ok(7)));
 }
 
 async fn drain_is_reported_before_the_limit(store: TestStore) {
@@ -175,8 +173,8 @@ async fn drain_is_reported_before_the_limit(store: TestStore) {
     let waiter = start(&locks, ONE).await;
 
     let (_, late) = tokio::join!(biased; locks.drain(ms(5000)), locks.acquire("room", &ONE));
-    assert!(matches!(late, Err(LockError::ShutDown)), "{late:?}");
-    assert!(matches!(waiter.await, Ok(Err(LockError::ShutDown))));
+    assert_matches!(late, Err(LockError::ShutDown));
+    assert_matches!(waiter.await, Ok(Err(LockError::ShutDown)));
 }
 
 async fn invalid_limit_is_an_error(store: TestStore) {
@@ -188,7 +186,7 @@ async fn invalid_limit_is_an_error(store: TestStore) {
     }
 
     let reader = locks.acquire_read("room", &ONE).await;
-    assert!(matches!(reader, Err(LockError::InvalidOption { option: "max_waiters", .. })));
+    assert_matches!(reader, Err(LockError::InvalidOption { option: "max_waiters", .. }));
 }
 
 #[cache_lock(prefix = "seat", keys = from..=to)]
@@ -203,7 +201,7 @@ async fn huge_range_is_an_invalid_set(store: TestStore) {
     let by_attribute = locks.scope(book(0, u32::MAX)).await;
     let by_method = locks.acquire_all((0..=u32::MAX).map(seat), &PATIENT).await.map(drop);
     for result in [by_attribute, by_method] {
-        assert!(matches!(result, Err(LockError::InvalidSet { locks: 1001.., .. })), "{result:?}");
+        assert_matches!(result, Err(LockError::InvalidSet { locks: 1001.., .. }));
     }
 
     let repeated = (0..25_000).map(|number| seat(number / 25));

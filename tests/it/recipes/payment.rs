@@ -1,6 +1,6 @@
 //! The recipe "A payment that a client retries", followed by its tests.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use cache_lock::{LockError, LockKey, LockManager, LockOptions, OnLost};
 use cache_lock::{SingleFlight, single_flight::Recorded};
@@ -13,7 +13,7 @@ const LOCK: LockOptions = LockOptions::new()
     .expire(Duration::from_secs(70))
     .on_lost(OnLost::Finish);
 const ONCE: SingleFlight<Recorded> =
-    SingleFlight::new().lock(LOCK).record(Duration::from_secs(24 * 3600));
+    SingleFlight::new().lock(LOCK).record(Duration::from_hours(24));
 
 #[derive(Clone, Copy, PartialEq)]
 struct Order {
@@ -129,11 +129,11 @@ mod tests {
         let provider = Arc::default();
 
         for id in ["", " "] {
-            assert!(matches!(pay(&locks, &provider, 7, id, BOOK).await, Err(PayError::EmptyId)));
+            assert_matches!(pay(&locks, &provider, 7, id, BOOK).await, Err(PayError::EmptyId));
         }
 
         pay(&locks, &provider, 7, "1001", BOOK).await.expect("it is valid");
-        assert!(matches!(pay(&locks, &provider, 7, "1001", LAMP).await, Err(PayError::ReusedId)));
+        assert_matches!(pay(&locks, &provider, 7, "1001", LAMP).await, Err(PayError::ReusedId));
         assert_eq!(charges(&provider).await, 1);
     }
 

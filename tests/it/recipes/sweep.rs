@@ -21,7 +21,7 @@ use crate::common::simulated::{ms, simulate_for};
 /// Longer than an attempt.
 const DELAY: Duration = ms(1500);
 const OUTAGE: Duration = ms(2000);
-const LONGEST_RUN: Duration = Duration::from_secs(300);
+const LONGEST_RUN: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug)]
 enum Way {
@@ -88,7 +88,7 @@ pub(super) fn fail_each_request(scenario: impl AsyncFn(&Fleet) -> Result<()>) {
         assert!(failures.is_empty(), "{}", failures.join("\n"));
     };
 
-    simulate_for(Duration::from_secs(30 * 24 * 3600), Box::pin(sweep));
+    simulate_for(Duration::from_hours(720), Box::pin(sweep));
 }
 
 /// Two processes on an empty server.

@@ -1,7 +1,7 @@
 //! Connecting with users, passwords, sockets, databases and protocols, and the errors of wrong
 //! settings.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, ReleaseOutcome};
 use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, leave_out, wait_until};
@@ -126,11 +126,8 @@ async fn wrong_password_is_denied() {
     let lazy = LockManager::builder().connect_lazy(&format!("redis://:wr0ng@127.0.0.1:{port}/"));
     let error = lazy.expect("the URL is one").acquire(key(), &LockOptions::new()).await;
     let error = error.expect_err("the password is wrong");
-    assert!(
-        matches!(&error, LockError::Backend { source, .. }
-        if source.kind() == BackendErrorKind::Denied),
-        "{error:?}"
-    );
+    assert_matches!(&error, LockError::Backend { source, .. }
+        if source.kind() == BackendErrorKind::Denied);
 }
 
 /// If the URL lacks the colon, the password is in the position of the user name.
@@ -202,7 +199,7 @@ async fn settings_of_builder_apply() {
         LockManager::builder().keepalive(Duration::ZERO),
     ] {
         let refused = builder.connect_lazy(&server.url());
-        assert!(matches!(refused, Err(LockError::InvalidOption { .. })), "{refused:?}");
+        assert_matches!(refused, Err(LockError::InvalidOption { .. }));
     }
 }
 

@@ -41,7 +41,7 @@ async fn first_try(locks: &LockManager, key: &str) -> LockGuard {
 /// during a test.
 fn unhurried() -> LockManagerBuilder {
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
-    builder.cluster_refresh(Duration::from_secs(3600))
+    builder.cluster_refresh(Duration::from_hours(1))
 }
 
 async fn hold(locks: &LockManager, key: &str, options: &LockOptions) -> LockGuard {

@@ -1,6 +1,6 @@
 //! The fence is in the same cluster slot as its lock, as verified by a server in cluster mode.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager};
 use test_support::RedisServer;
@@ -29,7 +29,7 @@ async fn lock_and_fence_share_slot() {
         // A script whose keys lie in different slots is refused.
         let guard = locks.acquire(key.clone(), &ONCE).await;
         let guard = guard.unwrap_or_else(|error| panic!("{error}"));
-        guard.extend(Duration::from_secs(60)).await.expect("it is held");
+        guard.extend(Duration::from_mins(1)).await.expect("it is held");
         let names = server.cli(&["KEYS", "*"]);
         let names: Vec<_> = names.lines().collect();
         assert_eq!(names.len(), 2, "{names:?}");
@@ -59,7 +59,7 @@ async fn key_whose_slot_fence_cannot_share_is_refused() {
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     for key in ["room{", "room}", "{}room", "room:{}:{a}", "}room{a"] {
         let error = locks.acquire(key, &ONCE).await.expect_err(key);
-        assert!(matches!(error, LockError::InvalidKey { .. }), "{error:?}");
+        assert_matches!(error, LockError::InvalidKey { .. });
     }
     assert_eq!(server.cli(&["DBSIZE"]), "0");
 }

@@ -1,7 +1,7 @@
 //! Records that other clients have left under our key names. They are recognised as foreign, and
 //! never modified.
 
-use std::ops::ControlFlow;
+use std::{assert_matches, ops::ControlFlow};
 
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome, cache_lock,
@@ -111,7 +111,7 @@ async fn record_without_expiry_is_held_and_reported() {
 
     for options in [ONCE, waiting] {
         let error = locks.acquire("room", &options).await.expect_err("it is held");
-        assert!(matches!(error, LockError::Contended { no_expiry: true, .. }), "{error:?}");
+        assert_matches!(error, LockError::Contended { no_expiry: true, .. });
         assert!(error.to_string().contains("has no expiry"), "{error}");
     }
     assert_eq!(server.cli(&["GET", "room"]), "foreign");
@@ -119,7 +119,7 @@ async fn record_without_expiry_is_held_and_reported() {
 
     server.cli(&["PEXPIRE", "room", "3600000"]);
     let error = locks.acquire("room", &waiting).await.expect_err("it is held");
-    assert!(matches!(error, LockError::Contended { no_expiry: false, .. }), "{error:?}");
+    assert_matches!(error, LockError::Contended { no_expiry: false, .. });
     assert!(!error.to_string().contains("expiry"), "{error}");
 }
 
@@ -154,12 +154,12 @@ async fn record_without_expiry_is_an_error_for_calls_that_skip() {
     let (server, locks) = start().await;
     server.cli(&["SET", "room:1", "other data"]);
     for result in are_skipped(&locks).await {
-        assert!(matches!(result, Err(LockError::Contended { no_expiry: true, .. })), "{result:?}");
+        assert_matches!(result, Err(LockError::Contended { no_expiry: true, .. }));
     }
 
     server.cli(&["PEXPIRE", "room:1", "3600000"]);
     for result in are_skipped(&locks).await {
-        assert!(matches!(result, Ok(true)), "{result:?}");
+        assert_matches!(result, Ok(true));
     }
 }
 
@@ -177,7 +177,7 @@ async fn replacement_of_held_lock_is_left_alone() {
             if extend {
                 let lost = guard.extend(2 * LONG_LEASE).await;
                 let gone = LostReason::Gone;
-                assert!(matches!(lost, Err(LockError::Lost { reason, .. }) if reason == gone));
+                assert_matches!(lost, Err(LockError::Lost { reason, .. }) if reason == gone);
             }
             assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
             assert_eq!(server.command(&["DUMP", "room"]), before, "{command:?} was touched");

@@ -163,7 +163,7 @@ async fn redis_py_and_managers_take_turns() {
 #[tokio::test]
 async fn record_is_plain_string_with_expiry() {
     let (server, locks) = start().await;
-    let options = ONCE.expire(Duration::from_secs(60));
+    let options = ONCE.expire(Duration::from_mins(1));
     let guard = locks.acquire("room:42", &options).await.expect("it is free");
     assert_eq!(server.cli(&["TYPE", "room:42"]), "string");
     assert!(server.cli(&["GET", "room:42"]).starts_with("cl2:"));

@@ -59,7 +59,7 @@ async fn holder_loses_lease_in_long_failure() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holders_know_at_once_that_their_locks_are_lost() {
     let store = MemoryStore::new();
-    let hour = PATIENT.expire(Duration::from_secs(3600));
+    let hour = PATIENT.expire(Duration::from_hours(1));
     for _ in 0..50 {
         let [here, there] = managers(&store);
         let first = here.acquire("first", &hour).await.expect("free");

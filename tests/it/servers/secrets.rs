@@ -71,7 +71,7 @@ async fn passwords_appear_nowhere() {
         format!("unix:///no/socket?pass={IN_URL}&db=x"),
         format!("redis://{address}/?password={IN_URL}&protocol=x"),
     ] {
-        let connecting = tokio::time::timeout(Duration::from_secs(60), LockManager::connect(&url));
+        let connecting = tokio::time::timeout(Duration::from_mins(1), LockManager::connect(&url));
         let error = connecting.await.expect("within 5 s").expect_err(&url);
         assert_error_secret(&error);
     }

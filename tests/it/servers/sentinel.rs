@@ -14,7 +14,7 @@ use crate::common::{
 
 /// Longer than a failover takes on a busy machine: no lease runs out, and no wait ends.
 const OUTLASTS_FAILOVER: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(600)).timeout(Duration::from_secs(300));
+    LockOptions::new().expire(Duration::from_mins(10)).timeout(Duration::from_mins(5));
 
 /// How a primary is replaced.
 #[derive(Clone, Copy)]
@@ -116,7 +116,7 @@ async fn lock_counts_once_replicas_have_it() {
         let guard = both.acquire(&*key, &OUTLASTS_FAILOVER).await.expect("it is free");
         let has_it = |server: &RedisServer| server.cli(&["EXISTS", &key]) == "1";
         assert!(redis.servers().iter().all(has_it), "each server has the lock by now");
-        guard.extend(Duration::from_secs(600)).await.expect("the replicas have it");
+        guard.extend(Duration::from_mins(10)).await.expect("the replicas have it");
         release(guard).await;
     }
 
@@ -165,7 +165,7 @@ async fn blocked_caller_holds_up_no_confirmation() {
 async fn connect_outwaits_failover() {
     let redis = ReplicatedRedis::start();
     redis.primary().kill();
-    let builder = LockManager::builder().connect_timeout(Duration::from_secs(60));
+    let builder = LockManager::builder().connect_timeout(Duration::from_mins(1));
     let locks = guarded(builder.connect(&redis.url())).await.expect("there is a primary again");
     release(locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free")).await;
 }
@@ -196,7 +196,7 @@ impl SplitService {
 
     /// On a busy machine the other sentinels must not count as unreachable.
     fn builder() -> LockManagerBuilder {
-        LockManager::builder().connect_timeout(Duration::from_secs(60))
+        LockManager::builder().connect_timeout(Duration::from_mins(1))
     }
 
     async fn assert_locks_on_new_primary(&self, locks: &LockManager) {

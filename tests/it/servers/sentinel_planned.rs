@@ -112,8 +112,8 @@ async fn records_kept_locks_and_invalidations_survive() {
     let locks = connect(&redis.url()).await;
     wait_until_subscribed(&redis).await;
 
-    let job = LONG.hold_at_least(Duration::from_secs(3600));
-    let payment = SingleFlight::new().lock(LONG).record(Duration::from_secs(3600));
+    let job = LONG.hold_at_least(Duration::from_hours(1));
+    let payment = SingleFlight::new().lock(LONG).record(Duration::from_hours(1));
     let paid = async |locks: &LockManager, key: &str, amount: u32| {
         let charge = async || Ok::<_, LockError>(amount);
         locks.single_flight(key, &payment, charge).await.expect("no failure")
@@ -149,7 +149,7 @@ async fn records_kept_locks_and_invalidations_survive() {
     };
     let (payments, jobs, new) = guarded(async { tokio::join!(payments, jobs, failover) }).await;
     assert!(payments.iter().all(Result::is_ok) && jobs.iter().all(Result::is_ok));
-    assert_eq!(locks.drain(Duration::from_secs(60)).await, 0);
+    assert_eq!(locks.drain(Duration::from_mins(1)).await, 0);
 
     assert_eq!(new.cli(&["EXISTS", "price:{price}:result"]), "0");
     for number in 0..30 {

@@ -25,7 +25,7 @@ simulated! {
         shutdown_in_the_pause_leaves_the_record_on_the_new_primary;
 }
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const RECORD: &str = "pay:{pay}:result";
 
 /// The charge takes 100 ms.

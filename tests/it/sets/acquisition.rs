@@ -1,6 +1,7 @@
 //! Several locks at once: all of them or none.
 
 use std::{
+    assert_matches,
     pin::pin,
     sync::{
         Arc,
@@ -127,7 +128,7 @@ async fn set_that_fails_keeps_no_lock(store: TestStore) {
     let here = store.manager().await;
     let there = store.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
-    let hour = PATIENT.hold_at_least(Duration::from_secs(3600));
+    let hour = PATIENT.hold_at_least(Duration::from_hours(1));
     let soon = hour.timeout(ms(50));
     here.acquire_all([1, 2].map(account), &soon).await.expect_err("taken");
     let waits = tokio::time::timeout(ms(50), here.acquire_all([1, 2].map(account), &hour));
@@ -189,8 +190,8 @@ async fn set_is_lost_with_one_of_its_locks(store: TestStore) {
 async fn sets_have_limits(store: TestStore) {
     let locks = store.manager().await;
     let of = async |count| locks.acquire_all((0..count).map(account), &PATIENT).await;
-    assert!(matches!(of(0).await, Err(LockError::InvalidSet { locks: 0, .. })));
-    assert!(matches!(of(1001).await, Err(LockError::InvalidSet { locks: 1001, .. })));
+    assert_matches!(of(0).await, Err(LockError::InvalidSet { locks: 0, .. }));
+    assert_matches!(of(1001).await, Err(LockError::InvalidSet { locks: 1001, .. }));
     let all = of(1000).await.expect("free");
     assert_eq!(all.len(), 1000);
     drop(all);
@@ -247,7 +248,7 @@ async fn set_that_is_granted_during_shutdown_is_given_back() {
     assert!(poll_once(shutdown.as_mut()).await.is_none());
 
     let error = set.await.expect_err("the manager has ended");
-    assert!(matches!(error, LockError::ShutDown), "{error}");
+    assert_matches!(error, LockError::ShutDown, "{error}");
 
     shutdown.await;
     assert_eq!(store.records(), 0);
@@ -284,7 +285,7 @@ async fn lose_one(store: MemoryStore) -> Result<(), LockError> {
     for id in 1..=3 {
         locks.assert_held(account(id));
         let nested = locks.try_acquire(account(id), &PATIENT).await;
-        assert!(matches!(nested, Err(LockError::Nested { .. })));
+        assert_matches!(nested, Err(LockError::Nested { .. }));
     }
     store.lose(account(1));
     std::future::pending().await
@@ -294,7 +295,7 @@ async fn lose_one(store: MemoryStore) -> Result<(), LockError> {
 async fn book_all(seats: &[(&str, u32)]) -> Result<Vec<String>, LockError> {
     for &(row, number) in seats {
         let second = book(row, number).await;
-        assert!(matches!(second, Err(LockError::Nested { .. })), "{second:?} beside the set");
+        assert_matches!(second, Err(LockError::Nested { .. }), "{second:?} beside the set");
     }
     Ok(set.iter().map(|lock| lock.key().to_string()).collect())
 }

@@ -1,6 +1,7 @@
 //! Sets of locks with servers that refuse one of the locks, and with callers that are not polled.
 
 use std::{
+    assert_matches,
     task::{Context, Waker},
     time::Duration,
 };
@@ -24,7 +25,7 @@ simulated! {
 }
 
 /// The attempt timeout.
-const LONG_ATTEMPT: Duration = Duration::from_secs(60);
+const LONG_ATTEMPT: Duration = Duration::from_mins(1);
 
 fn account(id: usize) -> LockKey {
     LockKey::new("account").part(id)
@@ -91,7 +92,7 @@ async fn set_that_server_refuses_leaves_no_lock() {
     let soon = PATIENT.timeout(ms(50));
     let refused = async |what: &str| {
         let error = locks.acquire_all(all(), &soon).await.expect_err(what);
-        assert!(matches!(error, LockError::Backend { .. }), "{what}: {error}");
+        assert_matches!(error, LockError::Backend { .. }, "{what}: {error}");
         eventually(what, || server.cli(&["EXISTS", "account:1", "account:2", "account:3"]) == "0")
             .await;
         wait_until_idle(&locks).await;
@@ -116,7 +117,7 @@ async fn set_that_fails_in_its_middle_releases_the_locks_before() {
     let server = RedisServer::builder().user("silent", "silent", "resetchannels ~* +@all").start();
     let locks = LockManager::connect(&server.url_of_user("silent")).await.expect("it may lock");
     server.cli(&["SET", "account:{account:2}:fence", "no number"]);
-    let options = PATIENT.timeout(Duration::from_secs(5)).expire(Duration::from_secs(3600));
+    let options = PATIENT.timeout(Duration::from_secs(5)).expire(Duration::from_hours(1));
     let error = locks.acquire_all([1, 2, 3].map(account), &options).await.expect_err("no fence");
     assert!(!error.is_contended() && error.key() == Some(&account(2)), "{error}");
     wait_until_clean(&server).await;
@@ -180,7 +181,7 @@ async fn release_of_set_that_next_caller_overtakes_is_in_time() {
 async fn unpolled_release_of_set_frees_its_locks() {
     let store = TestStore::redis();
     let (here, there) = (store.manager().await, store.manager().await);
-    let long = PATIENT.expire(Duration::from_secs(3600));
+    let long = PATIENT.expire(Duration::from_hours(1));
     let both = async || here.acquire_all([1, 2].map(account), &long).await.expect("free");
     // Load the script.
     both().await.release().await.expect("no failure");

@@ -122,7 +122,7 @@ async fn lock_that_ends_during_the_wait_is_not_reported_as_lost() {
 #[tokio::test]
 async fn set_that_is_cancelled_at_its_last_await_keeps_nothing() {
     let store = TestStore::memory();
-    let (locks, once) = (store.manager().await, PATIENT.hold_at_least(Duration::from_secs(3600)));
+    let (locks, once) = (store.manager().await, PATIENT.hold_at_least(Duration::from_hours(1)));
     for first in (0..).step_by(2) {
         let records = store.records();
         let polled =
@@ -149,7 +149,7 @@ async fn replicas_confirm_a_set_as_a_whole() {
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
 
     replica.stop();
-    let soon = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
+    let soon = PATIENT.timeout(Duration::ZERO).expire(Duration::from_hours(1));
     let error = guarded(locks.acquire_all([1, 2].map(account), &soon)).await;
     assert!(error.expect_err("no replica has them").is_retryable());
     wait_until_clean(&server).await;

@@ -1,6 +1,7 @@
 //! Readers exclude writers, and permits stay within their bound.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
@@ -293,7 +294,7 @@ async fn forced_release_ends_all_shares(store: TestStore) {
     let _other = read(&store.manager().await, &PATIENT).await;
     // A late renewal does not take the share again, and its result reaches all readers of the
     // manager.
-    let error = readers[0].extend(Duration::from_secs(60)).await.expect_err("the share is gone");
+    let error = readers[0].extend(Duration::from_mins(1)).await.expect_err("the share is gone");
     assert!(error.is_lost() && readers[1].is_lost(), "{error}");
     assert_eq!(holders(&here).await, Some((LockKind::Read, 1)));
 
@@ -324,12 +325,12 @@ async fn shutdown_ends_shares_and_waits(store: TestStore) {
 }
 
 async fn invalid_options_are_refused(store: TestStore) {
-    let kept = LockOptions::new().hold_at_least(Duration::from_secs(60));
+    let kept = LockOptions::new().hold_at_least(Duration::from_mins(1));
     let locks = store.build(LockManager::builder().options_for("doc", kept)).await;
     for permits in [0, 1001, usize::MAX] {
         let error =
             locks.acquire_permit(KEY, permits, &PATIENT).await.expect_err("it is out of range");
-        assert!(matches!(error, LockError::InvalidPermits { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidPermits { .. }, "{error}");
     }
     let error = locks.acquire_read(KEY, &kept).await.expect_err("only a writer keeps a lock");
     assert!(error.to_string().contains("only to exclusive locks"), "{error}");

@@ -1,6 +1,7 @@
 //! The callers of a key's permits share one queue in their manager.
 
 use std::{
+    assert_matches,
     pin::pin,
     sync::{
         Arc,
@@ -239,10 +240,7 @@ async fn refusals_name_their_cause(store: TestStore) {
     #[track_caller]
     fn assert_cause<T>(refused: Result<T, LockError>, expected: Contention, text: &str) {
         let error = refused.map(drop).expect_err("the lock is taken");
-        assert!(
-            matches!(error, LockError::Contended { cause, .. } if cause == expected),
-            "{error:?}"
-        );
+        assert_matches!(error, LockError::Contended { cause, .. } if cause == expected);
         assert!(error.to_string().contains(text), "{error}");
     }
     let (here, there) = (store.manager().await, store.manager().await);

@@ -1,6 +1,7 @@
 //! The kinds of lock under the attribute, and calls from a body that holds the key.
 
 use std::{
+    assert_matches,
     sync::atomic::{AtomicUsize, Ordering::SeqCst},
     time::Duration,
 };
@@ -74,7 +75,7 @@ async fn inner_call_shares_the_lease_and_its_token(store: TestStore) {
         assert!(kind(&locks).await?.is_some(), "the inner call releases nothing");
         // A guard could outlive the outer body.
         let guard = locks.acquire("cart", &PATIENT.reentrant(true)).await;
-        assert!(matches!(guard, Err(LockError::Nested { .. })));
+        assert_matches!(guard, Err(LockError::Nested { .. }));
         Outcome::Ok(())
     };
     locks.run("cart", &PATIENT, body).await.expect("it is free").expect("it is held");
@@ -100,10 +101,10 @@ async fn reader_cannot_become_a_writer(store: TestStore) {
     let locks = store.manager().await;
     let error =
         read(&locks, write(&locks, async { Ok(()) })).await.expect_err("there is no upgrade");
-    assert!(matches!(error, LockError::Nested { is_upgrade: true, .. }), "{error}");
+    assert_matches!(error, LockError::Nested { is_upgrade: true, .. }, "{error}");
     assert!(error.to_string().contains("a read lock cannot be upgraded"), "{error}");
     let error = limited(&locks, 2, token(&locks)).await.expect_err("nor from a permit");
-    assert!(matches!(error, LockError::Nested { .. }), "{error}");
+    assert_matches!(error, LockError::Nested { .. }, "{error}");
 }
 
 async fn inner_reader_ignores_a_waiting_writer(store: TestStore) {
@@ -136,7 +137,7 @@ async fn inner_call_names_a_missing_token(store: TestStore) {
     let locks = store.manager().await;
     let error =
         write_unfenced(&locks, token(&locks)).await.expect_err("the outer call has no token");
-    assert!(matches!(error, LockError::NestedWithoutToken { .. }), "{error}");
+    assert_matches!(error, LockError::NestedWithoutToken { .. }, "{error}");
     write(&locks, token(&locks)).await.expect("a reentrant lock always has one");
 }
 

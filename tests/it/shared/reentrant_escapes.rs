@@ -1,6 +1,7 @@
 //! Reentrant calls that outlive their outer body, run in other tasks, or meet a shutdown.
 
 use std::{
+    assert_matches,
     pin::Pin,
     sync::{
         Arc,
@@ -275,7 +276,7 @@ async fn finishing_body_reenters_after_a_shutdown(store: TestStore) {
         cancelled(locks.clone(), cancelled(locks.clone(), pause())).await?;
         finishing(locks.clone(), pause()).await?;
         let other_key = locks.run("user", &PATIENT.reentrant(true), async |_| ()).await;
-        assert!(matches!(other_key, Err(LockError::ShutDown)), "{other_key:?}");
+        assert_matches!(other_key, Err(LockError::ShutDown));
         Ok(store.records())
     };
     assert_eq!(finishing(locks.clone(), outer).await.expect("it still holds the lock"), 1);

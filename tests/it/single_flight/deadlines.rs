@@ -1,6 +1,6 @@
 //! No caller waits for longer than its timeout.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, OnLost, SingleFlightError};
 use test_support::{Data, eventually, wait_until};
@@ -87,7 +87,7 @@ async fn manager_that_was_shut_down_computes_nothing(store: TestStore) {
     let waiting = calling(&locks, RECORDED, &work);
     locks.shutdown().await;
     let lost = computing.await.expect("no panic").expect_err("the lock is taken away");
-    assert!(matches!(&lost, SingleFlightError::Lock(error) if error.is_lost()), "{lost:?}");
+    assert_matches!(&lost, SingleFlightError::Lock(error) if error.is_lost());
     let is_shut_down =
         |outcome: &Outcome| matches!(outcome, Err(SingleFlightError::Lock(LockError::ShutDown)));
     let outcome = waiting.await;
@@ -123,10 +123,9 @@ async fn shutdown_ends_local_flights(store: TestStore) {
         let outcome = computing.await.expect("no panic");
         match on_lost {
             OnLost::Finish => assert_eq!(outcome.ok(), Some(1)),
-            OnLost::Cancel => assert!(
-                matches!(&outcome, Err(SingleFlightError::Lock(error)) if error.is_lost()),
-                "{outcome:?}"
-            ),
+            OnLost::Cancel => {
+                assert_matches!(&outcome, Err(SingleFlightError::Lock(error)) if error.is_lost())
+            }
         }
         assert_eq!((work.begun(), locks.in_hand().flights), (1, 0));
     }
@@ -191,7 +190,7 @@ async fn dead_server_is_named() {
     let start = Instant::now();
     let first = calling(&locks, with_timeout(Duration::from_secs(1)), &work);
     let unpolled = calling(&locks, with_timeout(Duration::from_secs(1)), &work);
-    let second = tokio::spawn(calling(&locks, with_timeout(Duration::from_secs(3600)), &work));
+    let second = tokio::spawn(calling(&locks, with_timeout(Duration::from_hours(1)), &work));
     let is_backend = |outcome: Outcome| {
         matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. })))
     };
@@ -239,10 +238,7 @@ async fn outage_is_named_before_the_leader_gives_up() {
     sleep(2 * ATTEMPT).await;
 
     let outcome = call(locks, LOCKED.lock(PATIENT.timeout(SOON)), work).await;
-    assert!(
-        matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. })));
 
     leader.abort();
 }

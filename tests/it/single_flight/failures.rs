@@ -1,6 +1,7 @@
 //! The computing caller fails, panics, is cancelled or finishes too late.
 
 use std::{
+    assert_matches,
     future::poll_fn,
     sync::{
         Arc,
@@ -154,7 +155,7 @@ async fn error_stays_in_its_process(store: TestStore) {
     let second = tokio::spawn(call(there, options, work.clone()));
     work.let_go();
     let error = first.await.expect("no panic").expect_err("it fails");
-    assert!(matches!(error, SingleFlightError::Compute(Failed(1))), "{error:?}");
+    assert_matches!(error, SingleFlightError::Compute(Failed(1)));
     assert_eq!(second.await.expect("no panic").ok(), Some(2));
 }
 
@@ -249,7 +250,7 @@ async fn lost_lock_is_its_callers_alone(store: TestStore) {
     };
 
     let (lost, value) = tokio::join!(hangs, waits);
-    assert!(matches!(&lost, Err(SingleFlightError::Lock(error)) if error.is_lost()), "{lost:?}");
+    assert_matches!(&lost, Err(SingleFlightError::Lock(error)) if error.is_lost());
     assert_eq!(value.ok(), Some(1));
 
     // With `OnLost::Finish`, a late computation returns its value.

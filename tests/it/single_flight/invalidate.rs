@@ -1,6 +1,7 @@
 //! After `invalidate`, no caller gets the old value, and no earlier computation records it.
 
 use std::{
+    assert_matches,
     future::poll_fn,
     sync::{
         Arc,
@@ -244,7 +245,7 @@ async fn flight_that_waits_for_its_lock_stays(store: TestStore) {
 
 async fn invalid_key_is_an_error() {
     let error = LockManager::in_memory().invalidate("", &LOCAL).await.expect_err("it is empty");
-    assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidKey { .. }, "{error}");
 }
 
 async fn kept_value_may_use_its_manager_when_it_is_dropped() {
@@ -581,7 +582,7 @@ async fn refused_request_is_an_error() {
 
     let start = tokio::time::Instant::now();
     let error = locks.invalidate("room", &RECORDED).await.expect_err("it is refused");
-    assert!(matches!(error, LockError::Backend { .. }), "{error}");
+    assert_matches!(error, LockError::Backend { .. }, "{error}");
     assert!(start.elapsed() < ms(100), "a retry cannot help");
 }
 

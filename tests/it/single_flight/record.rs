@@ -1,6 +1,6 @@
 //! Values that are recorded for all processes.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, LockManager, OnLost, SingleFlight, SingleFlightError};
 use test_support::{RedisServer, simulation::ROUND_TRIP};
@@ -104,17 +104,12 @@ async fn options_out_of_range_are_refused(store: TestStore) {
         ("expire", RECORDED.lock(PATIENT.expire(Duration::ZERO))),
     ] {
         let error = call(locks.clone(), options, work.clone()).await.expect_err("out of range");
-        assert!(
-            matches!(
-                &error,
-                SingleFlightError::Lock(LockError::InvalidOption { option, .. }) if *option == name
-            ),
-            "{error:?}"
-        );
+        assert_matches!(&error,
+                SingleFlightError::Lock(LockError::InvalidOption { option, .. }) if *option == name);
     }
     let error = locks.single_flight("", &RECORDED, async || work.compute().await).await;
     let error = error.expect_err("a key has characters");
-    assert!(matches!(&error, SingleFlightError::Lock(LockError::InvalidKey { .. })), "{error:?}");
+    assert_matches!(&error, SingleFlightError::Lock(LockError::InvalidKey { .. }));
     assert_eq!(work.begun(), 0);
 }
 
@@ -156,7 +151,7 @@ async fn round_trips_are_those_of_docs() {
     assert_eq!(cost(RECORDED, 1).await, (1, 1));
     // The others have begun after the first caller's read, and share a second one.
     assert_eq!(cost(RECORDED, 100).await, (2, 2));
-    assert_eq!(cost(RECORDED.stale(Duration::from_secs(60)), 100).await, (2, 2));
+    assert_eq!(cost(RECORDED.stale(Duration::from_mins(1)), 100).await, (2, 2));
 
     server.cli(&["DEL", "room:{room}:result"]);
     // One lookup before the lock and one under it. Recording the value and releasing each read the

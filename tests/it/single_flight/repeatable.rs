@@ -1,6 +1,6 @@
 //! Flights whose repetition is harmless, as those of a cache, during and after an outage.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, MemoryStore, SingleFlight, SingleFlightError,
@@ -85,7 +85,7 @@ async fn process_computes_once_for_its_callers_in_an_outage() {
         let outcomes = join_all((0..20).map(|_| locks.single_flight("room", &options, compute)));
 
         for outcome in outcomes.await {
-            assert!(matches!(outcome, Ok(1)), "{outcome:?}");
+            assert_matches!(outcome, Ok(1));
         }
         assert_eq!(work.begun(), 1);
     }
@@ -227,7 +227,7 @@ async fn fenced_flight_still_needs_its_lock() {
     let locked = locks.single_flight_fenced("room", &IN_TURN, async |_| work.compute().await).await;
 
     for outcome in [recorded, locked] {
-        assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))));
+        assert_matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. })));
     }
     assert_eq!(work.begun(), 0);
 }
@@ -253,7 +253,7 @@ async fn lost_lock_is_still_an_error() {
 
     locks.force_release("room").await.expect("no failure").expect("it was held");
     let outcome = computing.await.expect("no panic");
-    assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::Lost { .. }))), "{outcome:?}");
+    assert_matches!(outcome, Err(SingleFlightError::Lock(LockError::Lost { .. })));
 }
 
 async fn process_computes_once_beside_a_holder_that_does_not_finish() {
@@ -271,7 +271,7 @@ async fn process_computes_once_beside_a_holder_that_does_not_finish() {
         let outcomes = join_all((0..20).map(|_| locks.single_flight("room", &options, compute)));
 
         for outcome in outcomes.await {
-            assert!(matches!(outcome, Ok(1)), "{outcome:?}");
+            assert_matches!(outcome, Ok(1));
         }
         assert_within(start.elapsed(), ms(3900)..=ms(3950));
     }
@@ -437,7 +437,7 @@ async fn computation_without_the_server_cannot_wait_for_itself() {
 
     let outer = async || {
         let inner = call(locks.clone(), CACHE, Work::that_is_done()).await;
-        assert!(matches!(inner, Err(SingleFlightError::Lock(LockError::Nested { .. }))));
+        assert_matches!(inner, Err(SingleFlightError::Lock(LockError::Nested { .. })));
         Ok::<usize, Failed>(7)
     };
 

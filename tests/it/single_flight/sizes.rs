@@ -37,7 +37,7 @@ simulated! {
 }
 
 const RECORDED: SingleFlight<Recorded> =
-    SingleFlight::new().record(Duration::from_secs(600)).lock(PATIENT);
+    SingleFlight::new().record(Duration::from_mins(10)).lock(PATIENT);
 
 async fn write(locks: LockManager, page: usize, size: usize) {
     let compute = async move || Ok::<_, !>("x".repeat(size));

@@ -129,7 +129,7 @@ async fn late_refresh_gets_new_value() {
 
     // Opens a connection, and shows each manager the value's size.
     for locks in [&here, &late] {
-        let fresh = RECORDED.stale(Duration::from_secs(60));
+        let fresh = RECORDED.stale(Duration::from_mins(1));
         assert_eq!(call(locks.clone(), fresh, work.clone()).await.ok(), Some(1));
     }
 

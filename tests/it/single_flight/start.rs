@@ -38,11 +38,11 @@ impl Database {
 const POOL: SingleFlight<Local> = SingleFlight::new().local().keep(Duration::MAX);
 
 /// The other processes wait for the migration, so this must outlast it.
-const LOCK: LockOptions = LockOptions::new().timeout(Duration::from_secs(600));
+const LOCK: LockOptions = LockOptions::new().timeout(Duration::from_mins(10));
 
 /// Raise the version with each schema, or a release may find the old record and not migrate.
 const SCHEMA: SingleFlight<Recorded> =
-    SingleFlight::new().lock(LOCK).record(Duration::from_secs(60)).version(1);
+    SingleFlight::new().lock(LOCK).record(Duration::from_mins(1)).version(1);
 
 async fn start(locks: &LockManager, database: &Database) -> Result<Schema, Failed> {
     let pool = locks.single_flight("pool", &POOL, || database.connect()).await?;

@@ -26,7 +26,7 @@ async fn expired_records_are_removed() {
     }
 
     sleep(ms(1)).await;
-    record(0, Duration::from_secs(3600)).await;
+    record(0, Duration::from_hours(1)).await;
     assert_eq!(store.results(), 1);
     assert!(store.is_empty(), "no lock is held");
     assert_eq!(locks.in_hand().flights, 0);

@@ -1,5 +1,7 @@
 //! The pointers, parcels and verdicts of fleet groups.
 
+use std::assert_matches;
+
 use cache_lock::{LockError, LockManager, LockStats, cache_lock};
 use test_support::{RedisServer, wait_until};
 use tokio::task::JoinHandle;
@@ -112,7 +114,7 @@ async fn member_reads_a_stored_failure() {
     let (failed, _) = join_stored_group("!the database is down").await;
 
     let error = failed.expect_err("the group has failed");
-    assert!(matches!(error, LockError::GroupFailed { .. }), "{error:?}");
+    assert_matches!(error, LockError::GroupFailed { .. });
     assert!(error.to_string().contains("the database is down"), "{error}");
     assert!(error.may_have_taken_effect());
 }

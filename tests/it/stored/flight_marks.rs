@@ -1,7 +1,7 @@
 //! The two records of a single flight that hold no value: the marker of a value that could not be
 //! recorded, and the note of an invalidation.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, SingleFlight, SingleFlightError, single_flight::Recorded};
 use test_support::RedisServer;
@@ -10,7 +10,7 @@ use super::{Outcome, connect, store};
 use crate::common::store::PATIENT;
 
 const RECORDED: SingleFlight<Recorded> =
-    SingleFlight::new().lock(PATIENT).record(Duration::from_secs(3600));
+    SingleFlight::new().lock(PATIENT).record(Duration::from_hours(1));
 
 const MARKER: &str = "!unrecordable";
 const NOTE: &str = "rate:{rate:usd}:v0.void:result";
@@ -23,7 +23,7 @@ async fn marker_is_written_and_read() -> Outcome {
     let compute = async || Ok::<_, LockError>(f64::NAN);
 
     let error = locks.single_flight("rate:usd", &RECORDED, compute).await.expect_err("it has run");
-    assert!(matches!(error, SingleFlightError::Lock(LockError::UnrecordableValue { .. })));
+    assert_matches!(error, SingleFlightError::Lock(LockError::UnrecordableValue { .. }));
 
     locks.single_flight("rate:gbp", &RECORDED, compute).await?;
     assert_eq!(server.cli(&["GET", "rate:{rate:gbp}:result"]), MARKER);

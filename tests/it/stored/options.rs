@@ -95,7 +95,7 @@ fn extreme_options_are_read_back_equal() {
         .timeout(Duration::MAX)
         .expire(Duration::new(1, 1001))
         .retain(Duration::ZERO)
-        .max_hold(Duration::from_secs(40 * 86_400))
+        .max_hold(Duration::from_hours(960))
         .hold_at_least(ms(1));
 
     for options in [LockOptions::new(), few, extreme, extreme.max_waiters(300)] {

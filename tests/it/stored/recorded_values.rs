@@ -9,7 +9,7 @@ use super::{Outcome, connect, store};
 use crate::common::store::PATIENT;
 
 const RECORDED: SingleFlight<Recorded> =
-    SingleFlight::new().lock(PATIENT).record(Duration::from_secs(3600));
+    SingleFlight::new().lock(PATIENT).record(Duration::from_hours(1));
 
 type Rate = (f64, String);
 

@@ -1,6 +1,6 @@
 //! Locks that go from one process to another with a ticket.
 
-use std::{pin::pin, time::Duration};
+use std::{assert_matches, pin::pin, time::Duration};
 
 use cache_lock::{LockError, LockTicket, LostReason};
 use test_support::{eventually, simulation::ROUND_TRIP, wait_until};
@@ -172,7 +172,7 @@ async fn shutdown_releases_adopted_lock(store: TestStore) {
     assert!(guard.is_lost());
     assert_eq!(store.records(), 0);
     let late = there.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
-    assert!(matches!(late, LockError::ShutDown), "{late}");
+    assert_matches!(late, LockError::ShutDown, "{late}");
 }
 
 async fn adopted_lock_goes_on_with_another_ticket(store: TestStore) {
@@ -247,13 +247,13 @@ async fn ticket_is_not_adopted_inside_of_its_lock(store: TestStore) {
     release(guard).await;
     let old = locks.run("job", &PATIENT, async |_| locks.adopt(&ticket, &PATIENT).await);
     let error = old.await.expect("free").expect_err("it is held");
-    assert!(matches!(error, LockError::Nested { .. }), "{error}");
+    assert_matches!(error, LockError::Nested { .. }, "{error}");
 }
 
 /// Without the ticket, the lock would be retained or kept for an hour after its release.
 async fn lock_with_other_plans_goes_on_with_its_ticket(store: TestStore) {
     let (here, there) = (store.manager().await, store.manager().await);
-    let hour = PATIENT.hold_at_least(Duration::from_secs(3600));
+    let hour = PATIENT.hold_at_least(Duration::from_hours(1));
     for options in [PATIENT.retain(Duration::from_secs(1)), hour] {
         for _ in 0..3 {
             let guard = here.acquire("job", &options).await.expect("free");
@@ -270,7 +270,7 @@ async fn refused_options_leave_ticket_good(store: TestStore) {
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let error = locks.adopt(&ticket, &PATIENT.expire(Duration::ZERO)).await.expect_err("too short");
-    assert!(matches!(error, LockError::InvalidOption { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidOption { .. }, "{error}");
     release(locks.adopt(&ticket, &PATIENT).await.expect("it is valid")).await;
 }
 
@@ -303,7 +303,7 @@ fn other_texts_are_no_tickets() {
     for text in ["", "job", " job", "cl2:host.1.2:3 job", "cl0:host.1.2:3 job", "cl0:host.1.2:3k "]
     {
         let error = text.parse::<LockTicket>().expect_err(text);
-        assert!(matches!(error, LockError::InvalidTicket), "{text}: {error}");
+        assert_matches!(error, LockError::InvalidTicket, "{text}: {error}");
     }
     let key = "with a space";
     let ticket: LockTicket = format!("cl0:host.1.2:3k {key}").parse().expect("it is a ticket");

@@ -1,6 +1,7 @@
 //! Tickets on servers that fail, lose data or refuse requests.
 
 use std::{
+    assert_matches,
     pin::pin,
     task::{Context, Waker},
 };
@@ -53,7 +54,7 @@ async fn refused_adoption_leaves_ticket_good() {
     let ticket = guard.into_ticket().await.expect("it is held");
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     let error = locks.adopt(&ticket, &PATIENT).await.expect_err("the server is full");
-    assert!(matches!(error, LockError::Backend { .. }), "{error}");
+    assert_matches!(error, LockError::Backend { .. }, "{error}");
     server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
     server.cli(&["SCRIPT", "FLUSH"]);
     let guard = locks.adopt(&ticket, &PATIENT).await.expect("it is valid");
@@ -84,7 +85,7 @@ async fn adoption_that_too_few_replicas_have_is_taken_back() {
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let error = strict.adopt(&ticket, &PATIENT).await.expect_err("there is no replica");
-    assert!(matches!(error, LockError::Backend { .. }), "{error}");
+    assert_matches!(error, LockError::Backend { .. }, "{error}");
     wait_until("it is taken back", || store.records() == 0);
     let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");

@@ -1,6 +1,6 @@
 //! A lock whose ticket no caller has received does not stay taken.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockError, LockManager, MemoryStore};
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
@@ -40,7 +40,7 @@ async fn failed_ticket_is_taken_back() {
         let start = Instant::now();
         let error = guard.into_ticket().await.expect_err("no reply arrives");
         assert_eq!(start.elapsed(), ATTEMPT);
-        assert!(matches!(error, LockError::Backend { .. }), "{error}");
+        assert_matches!(error, LockError::Backend { .. }, "{error}");
         assert_eq!(server.cli(&["GET", "job"]).ends_with('k'), held == Direction::Replies);
 
         proxy.pass();
@@ -103,7 +103,7 @@ async fn ticket_that_fails_in_memory_is_taken_back() {
 
 async fn failed_ticket_respects_hold_at_least() {
     let (server, proxy, locks) = warm_behind_proxy().await;
-    let options = PATIENT.hold_at_least(Duration::from_secs(300));
+    let options = PATIENT.hold_at_least(Duration::from_mins(5));
     let guard = locks.acquire("job", &options).await.expect("it is free");
 
     proxy.set(Direction::Replies, Fault::Hold);

@@ -1,7 +1,7 @@
 //! Checks that random walks are reproducible, cover the whole model, and violate no property in
 //! configurations that are too large for an exhaustive search.
 
-use std::collections::BTreeSet;
+use std::{assert_matches, collections::BTreeSet};
 
 use lock_model::{Action, Broken, Config, ManagerView, PhaseView, Response, Step, Token, trace};
 
@@ -137,7 +137,7 @@ fn a_step_reports_effects_that_match_its_states() {
             assert_response_matches(&step, &context);
             if let Some(began) = step.began {
                 let phase = step.after.managers[usize::from(began.manager)].phase;
-                assert!(matches!(phase, PhaseView::Holding { .. }), "{context}");
+                assert_matches!(phase, PhaseView::Holding { .. }, "{context}");
             }
 
             before = step.after;

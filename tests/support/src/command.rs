@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::{Process, TempDir, wait_until};
 
 /// This is far longer than any command runs. It only turns a hang into a failure.
-const HANG: Duration = Duration::from_secs(240);
+const HANG: Duration = Duration::from_mins(4);
 
 /// A command that is run as a user would run it. It is killed when the test ends, even by a panic.
 #[derive(Debug)]

@@ -2,7 +2,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// This is far longer than any wait takes on a busy machine. It only turns a hang into a failure.
-pub(crate) const HANG_GUARD: Duration = Duration::from_secs(60);
+pub(crate) const HANG_GUARD: Duration = Duration::from_mins(1);
 
 /// A lease that outlasts every wait of a test. With a shorter one, a lock that is never released
 /// would expire during the wait, and the test would pass.

@@ -1,8 +1,11 @@
 //! To a client, the proxy's faults look like network faults.
 
-use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
+use std::{
+    assert_matches,
+    io::{ErrorKind, Read, Write},
+};
 
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
@@ -34,7 +37,7 @@ fn expect_reply(mut stream: &TcpStream, reply: &str) {
 fn expect_silence(mut stream: &TcpStream) {
     stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a socket");
     let error = stream.read(&mut [0]).expect_err("the connection is silent");
-    assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
+    assert_matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut, "{error}");
 }
 
 fn expect_end(mut stream: &TcpStream) {

@@ -80,7 +80,7 @@ fn hand_over(criterion: &mut Criterion) {
 }
 
 async fn sections(locks: LockManager, number: u64) {
-    let options = LockOptions::new().timeout(Duration::from_secs(60));
+    let options = LockOptions::new().timeout(Duration::from_mins(1));
     for _ in 0..number {
         let body = async |_: &LockGuard| yield_now().await;
         locks.run("job", &options, body).await.expect("the other task releases the lock");

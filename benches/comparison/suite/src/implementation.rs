@@ -28,7 +28,7 @@ use crate::{
 /// The lease length of every implementation that can configure it.
 pub(crate) const EXPIRE: Duration = Duration::from_secs(10);
 /// The wait timeout of every implementation that can configure it.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The polling interval in ms for quick runs, and for workloads in which trying every interval
 /// would take too long.

@@ -18,7 +18,7 @@ use crate::{
 pub(crate) const ARGUMENT: &str = "worker";
 
 /// Only a run in which a caller hangs reaches this timeout.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(180);
+const REPORT_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A worker's assignment.
 #[derive(Debug, Serialize, Deserialize)]

@@ -19,7 +19,7 @@ use crate::{
 const SLOW: u64 = 100_000;
 /// How many entries of the slow log are read. The server keeps 128 by default.
 const LAST: &str = "128";
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// The longest acceptable time that a script may run before it can be killed, in milliseconds. A
 /// lower limit would come near the server's default of 5 s, and a higher one accepts longer stalls.
 const BUSY: u64 = 10_000;

@@ -15,7 +15,7 @@ const LONG_WAIT: Duration = Duration::from_millis(500);
 /// This many late turns within the window are an overload. A lower rate would also warn of a few
 /// clients with short timeouts, and a higher one would miss the overload of a key with slow bodies.
 const MIN_LATE_TURNS: usize = 20;
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 
 impl KeyQueues {
     /// Notes that a caller has left during its body. If clients wait just beyond `timeout`, they never

@@ -1,4 +1,5 @@
 use std::{
+    assert_matches,
     pin::Pin,
     task::{Context, Poll, Waker},
     thread,
@@ -14,7 +15,7 @@ fn key() -> LockKey {
 
 fn waiter() -> Waiter {
     let timeout = Duration::from_secs(50);
-    let expire = Duration::from_secs(3600);
+    let expire = Duration::from_hours(1);
     let settings = Settings { renew: false, ..Settings::of(timeout, expire) };
     let end = Instant::now() + settings.timeout;
     Waiter::new(settings, end, end)
@@ -104,7 +105,7 @@ fn caller_that_joins_closed_queues_is_refused() {
     let mut acquire = queues.acquire(&key(), waiter(), Instant::now());
     assert!(acquire.at_once().is_none());
     let outcome = Pin::new(&mut acquire).poll(&mut context);
-    assert!(matches!(outcome, Poll::Ready(Err(Refusal::ShutDown))), "{outcome:?}");
+    assert_matches!(outcome, Poll::Ready(Err(Refusal::ShutDown)));
     assert_eq!(queues.len(), 0);
 }
 

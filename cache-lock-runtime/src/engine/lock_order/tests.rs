@@ -87,7 +87,7 @@ fn check_is_linear_in_the_number_of_locks() {
         done.send(())
     });
 
-    is_done.recv_timeout(std::time::Duration::from_secs(60)).expect("it does not hang");
+    is_done.recv_timeout(std::time::Duration::from_mins(1)).expect("it does not hang");
 }
 
 #[test]

@@ -58,7 +58,7 @@ const KILL_WAIT: Duration = Duration::from_millis(250);
 /// A write waits longest for a dead process's transaction, which by default ends within 90 s.
 /// An earlier end could return a busy session to the pool. A later one keeps a gate closed for
 /// longer if it is closed in error.
-const LONGEST_CLEANUP: Duration = Duration::from_secs(120);
+const LONGEST_CLEANUP: Duration = Duration::from_mins(2);
 
 pub(super) struct Cleanup {
     /// Its thread times the waits, since the caller's runtime may have no timer.

@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(credentials.renewal(), None);
         assert!(!format!("{credentials:?}").contains("hunter2"));
 
-        let credentials = credentials.valid_for(Duration::from_secs(60));
+        let credentials = credentials.valid_for(Duration::from_mins(1));
         assert_eq!(credentials.renewal(), Some(Duration::from_secs(45)));
     }
 }

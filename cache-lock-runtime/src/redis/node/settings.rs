@@ -87,7 +87,7 @@ impl Default for RedisSettings {
             namespace: Namespace::default(),
             // A longer lifetime takes more of the server's memory, and a shorter one tolerates a
             // smaller step back of its clock.
-            fence_lifetime: Duration::from_secs(24 * 3600),
+            fence_lifetime: Duration::from_hours(24),
         }
     }
 }

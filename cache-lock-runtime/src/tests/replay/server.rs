@@ -54,7 +54,7 @@ const FOREIGN: &str = "another library";
 /// The test's Redis user has all rights.
 pub(crate) const ALL: Rights = Rights { counts: true, reads: true, is_restricted: false };
 
-pub(crate) const FENCE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const FENCE_LIFETIME: Duration = Duration::from_hours(24);
 
 /// A manager's request to the server.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ impl StoredKey {
     /// Returns `room:{room}:PART:result`. No lock can have a name that ends in `result`.
     pub(crate) fn result_key_with(&self, part: fmt::Arguments<'_>) -> String {
         let result = self.result_key().to_string();
-        let start = result.strip_suffix(RESULT_SUFFIX).unwrap_or(&result);
+        let start = result.trim_suffix(RESULT_SUFFIX);
         format!("{start}:{part}{RESULT_SUFFIX}")
     }
 

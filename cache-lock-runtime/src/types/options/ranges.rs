@@ -10,7 +10,7 @@ use std::time::Duration;
 pub(crate) const MIN_EXPIRE: Duration = Duration::from_millis(100);
 /// The longest lease. A longer one would have to be removed by hand after a crash, and a lower
 /// limit would refuse long jobs without renewal.
-pub const MAX_EXPIRE: Duration = Duration::from_secs(24 * 60 * 60);
+pub const MAX_EXPIRE: Duration = Duration::from_hours(24);
 
 /// The longest time for which a lease is retained. If a demand is lost, others wait for all of it.
 /// With a lower limit, callers that come less often could reuse no lock.

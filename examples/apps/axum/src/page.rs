@@ -41,7 +41,7 @@ async fn a_service_that_starts_before_redis_sends_retry_after() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), reserved).await.expect("it serves");
+    tokio::time::timeout(Duration::from_mins(1), reserved).await.expect("it serves");
     assert_eq!(send(&router, Request::get("/healthz")).await.status(), StatusCode::OK);
 }
 

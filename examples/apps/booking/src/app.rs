@@ -52,7 +52,7 @@ impl Default for Settings {
             think: Duration::ZERO,
             horizon_days: None,
             clock: Clock::system(),
-            token_lifetime: Duration::from_secs(30 * 60),
+            token_lifetime: Duration::from_mins(30),
             rates: Rates::default(),
             trust_proxy: false,
             body_timeout: Duration::from_secs(10),

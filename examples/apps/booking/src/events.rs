@@ -261,7 +261,7 @@ mod tests {
 
     /// The next update, with a timeout so that the test fails rather than hangs.
     async fn next(watch: &mut DayWatch) -> Option<Arc<[Slot]>> {
-        let minute = std::time::Duration::from_secs(60);
+        let minute = std::time::Duration::from_mins(1);
         tokio::time::timeout(minute, watch.next())
             .await
             .expect("an event arrives")

@@ -87,7 +87,7 @@ impl Rates {
 
 impl Default for Rates {
     fn default() -> Self {
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         Self {
             failures_by_address: Rate::new(30, minute),
             failures_by_both: Rate::new(5, minute),
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     fn limits() -> Limits {
-        let hour = Duration::from_secs(3600);
+        let hour = Duration::from_hours(1);
         Limits::new(&Rates {
             failures_by_address: Rate::new(4, hour),
             failures_by_both: Rate::new(2, hour),
@@ -265,7 +265,7 @@ mod tests {
         assert!((0..4).all(|_| limits.compare(login).is_ok()), "none has failed yet");
         (0..4).for_each(|_| limits.failed(login));
         let Err(ApiError::TooMany(wait)) = limits.check(login) else { panic!("it is overdrawn") };
-        assert!(wait > Duration::from_secs(3600), "{wait:?}: two of an hour too many");
+        assert!(wait > Duration::from_hours(1), "{wait:?}: two of an hour too many");
     }
 
     #[test]
@@ -293,6 +293,6 @@ mod tests {
         let Err(ApiError::TooMany(wait)) = limits.register(a) else {
             panic!("the limit is exceeded")
         };
-        assert!(wait > Duration::from_secs(60), "{wait:?}");
+        assert!(wait > Duration::from_mins(1), "{wait:?}");
     }
 }

@@ -195,7 +195,7 @@ fn settings(options: &Options) -> Settings {
         ..Settings::default()
     };
     if options.unlimited {
-        let never = Rate::new(u32::MAX, Duration::from_secs(60));
+        let never = Rate::new(u32::MAX, Duration::from_mins(1));
         settings.rates = Rates::all(never);
     }
     settings

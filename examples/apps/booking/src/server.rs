@@ -59,7 +59,7 @@ pub async fn serve(
     let places = Places::new(limits.connections);
     let graceful = GracefulShutdown::new();
     let mut end = pin!(end);
-    let mut prune_timer = tokio::time::interval(Duration::from_secs(60));
+    let mut prune_timer = tokio::time::interval(Duration::from_mins(1));
     loop {
         tokio::select! {
             // Poll `end` before the first connection, so that its signal handler is installed.

@@ -33,7 +33,7 @@ use crate::repository::MongoRepository;
 use crate::run::Error;
 
 /// How long the tokens of the clients last.
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Runs a storm, and returns its report.
 ///

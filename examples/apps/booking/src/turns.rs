@@ -77,7 +77,7 @@ mod tests {
     use crate::domain::UserId;
 
     const AT_ONCE: Duration = Duration::ZERO;
-    const MINUTE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_mins(1);
 
     #[tokio::test]
     async fn a_key_has_one_turn_at_a_time_and_others_have_theirs() {

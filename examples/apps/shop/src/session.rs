@@ -9,7 +9,7 @@ use mongodb::ClientSession;
 use tokio::time::sleep;
 
 /// By default, MongoDB has ended any transaction that blocks a write by then.
-const SET_ASIDE_FOR: Duration = Duration::from_secs(120);
+const SET_ASIDE_FOR: Duration = Duration::from_mins(2);
 
 pub(crate) struct Session {
     session: Option<ClientSession>,

@@ -20,13 +20,13 @@ const POOL: SingleFlight<Local> =
 /// to a minute later, though this example has none. Each schema has its own record, or a new
 /// release would find the old one and not migrate.
 const SCHEMA: SingleFlight<Recorded> = SingleFlight::new()
-    .record(Duration::from_secs(60))
+    .record(Duration::from_mins(1))
     .version(TARGET.unsigned_abs())
     .lock(LOCK_OPTIONS);
 
 /// A process that dies while it holds the lock blocks the others for 2 seconds.
 const LOCK_OPTIONS: LockOptions =
-    LockOptions::new().timeout(Duration::from_secs(60)).expire(Duration::from_secs(2));
+    LockOptions::new().timeout(Duration::from_mins(1)).expire(Duration::from_secs(2));
 
 /// Why a task could not start.
 #[derive(Debug, Clone, thiserror::Error)]

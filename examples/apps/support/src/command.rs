@@ -11,7 +11,7 @@ use clap::Args;
 use crate::{ServerUrl, Signal, Unusable, locks_on};
 
 /// The longest duration that a command line accepts.
-const LONGEST: Duration = Duration::from_secs(60);
+const LONGEST: Duration = Duration::from_mins(1);
 
 /// The servers of a run. Without a server, the locks or the data are kept in memory.
 #[derive(Debug, Clone, Args)]

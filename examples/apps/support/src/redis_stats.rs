@@ -19,11 +19,6 @@ impl RedisStats {
     /// Returns `None` if the server denies this user its statistics, or is a cluster. The run then
     /// omits them.
     pub async fn connect(url: &ServerUrl, counted: Counted) -> Option<Self> {
-        // The locks and the MongoDB driver each bring a crypto provider, and redis-rs panics unless
-        // one is installed. An error means that one is installed already.
-        #[cfg(feature = "tls")]
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-
         let client = redis::Client::open(url.secret()).ok()?;
         // INFO is not urgent and competes with the run for the server, so allow it a long timeout.
         let config =

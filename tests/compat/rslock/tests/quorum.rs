@@ -8,7 +8,7 @@ use std::{
 use cache_lock::{LockManager, LockOptions};
 use test_support::{LONG_LEASE, RedisServer};
 
-const PATIENT: LockOptions = LockOptions::new().timeout(Duration::from_secs(60)).expire(LONG_LEASE);
+const PATIENT: LockOptions = LockOptions::new().timeout(Duration::from_mins(1)).expire(LONG_LEASE);
 
 async fn start() -> ([RedisServer; 3], LockManager, rslock::LockManager) {
     let servers = [(); 3].map(|()| RedisServer::start());

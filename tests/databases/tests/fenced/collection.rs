@@ -1,6 +1,7 @@
 //! G2 in MongoDB: a stale holder writes nothing, and gets an error.
 
 use std::{
+    assert_matches,
     net::{IpAddr, Ipv4Addr},
     sync::{
         Arc,
@@ -136,7 +137,7 @@ async fn fenced_insert_serialises_like_the_driver() {
         let mut documents = Vec::new();
         while found.advance().await.expect("the server replies") {
             let mut document = found.deserialize_current().expect("a document");
-            assert!(matches!(document.remove("_id"), Some(Bson::ObjectId(_))));
+            assert_matches!(document.remove("_id"), Some(Bson::ObjectId(_)));
             documents.push(document);
         }
         assert_eq!(documents.len(), 2);

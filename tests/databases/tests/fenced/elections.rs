@@ -1,6 +1,6 @@
 //! Each fenced method through an election that rolls its write back.
 
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use cache_lock::{FenceError, LockGuard};
 use mongodb::{
@@ -78,18 +78,18 @@ impl Case {
         let late = Method::Upsert.send(older.fenced(&self.items()), &which).await;
 
         if self.is_control() {
-            assert!(matches!((written, late), (Ok(true), Ok(true))), "{which}");
+            assert_matches!((written, late), (Ok(true), Ok(true)), "{which}");
             assert_eq!(stored, self.before(), "{which}");
             return;
         }
 
         if self.options == WITHOUT_RETRY && !self.is_transaction {
-            assert!(matches!(written, Err(FenceError::MongoDb(_))), "{which}: {written:?}");
+            assert_matches!(written, Err(FenceError::MongoDb(_)), "{which}: {written:?}");
             assert_eq!(stored, self.before(), "{which}");
             return;
         }
 
-        assert!(matches!(written, Ok(true)), "{which}: {written:?}");
+        assert_matches!(written, Ok(true), "{which}: {written:?}");
         assert_eq!(stored, self.after(newer), "{which}");
         if self.method != Method::Delete {
             assert_stale(late, older);

@@ -1,5 +1,7 @@
 //! A filter must identify its document, and a miss raises that document's fence.
 
+use std::assert_matches;
+
 use cache_lock::FenceError;
 use mongodb::{
     Client, Collection, IndexModel,
@@ -78,7 +80,7 @@ async fn unique_key_allows_conditions_only_if_it_is_complete() -> Done {
     assert_stale(late.update_one(free, take()).await, &older);
 
     let incomplete = late.update_one(doc! { "show": 1, "state": "free" }, take()).await;
-    assert!(matches!(incomplete, Err(FenceError::Unfenceable { .. })), "{incomplete:?}");
+    assert_matches!(incomplete, Err(FenceError::Unfenceable { .. }));
     Ok(())
 }
 
@@ -89,7 +91,7 @@ async fn shard_key_identifies_no_document() -> Done {
 
     for filter in [doc! { "show": 1 }, doc! { "show": 1, "seat": 2 }] {
         let written = lock.fenced(&seats).shard_key(&["show"]).update_one(filter, take()).await;
-        assert!(matches!(written, Err(FenceError::Unfenceable { .. })), "{written:?}");
+        assert_matches!(written, Err(FenceError::Unfenceable { .. }));
     }
     Ok(())
 }
@@ -113,7 +115,7 @@ async fn key_that_lists_the_id_protects_another_owner() -> Done {
     }
     let without_owner = bob.update_one(doc! { "_id": 1, "n": 5 }, take()).await;
     let error = without_owner.expect_err("it could be any owner's");
-    assert!(matches!(error, FenceError::Unfenceable { .. }), "{error:?}");
+    assert_matches!(error, FenceError::Unfenceable { .. });
     assert!(error.to_string().contains("`owner`"), "{error}");
 
     let duplicate = bob.insert_one(&doc! { "_id": 1, "owner": "bob" }).await;

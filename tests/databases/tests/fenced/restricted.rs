@@ -1,6 +1,8 @@
 //! Fenced writes need no sessions, no further privileges and no timer.
 
-use std::{fs::OpenOptions, io::Write as _, os::unix::fs::OpenOptionsExt as _, thread};
+use std::{
+    assert_matches, fs::OpenOptions, io::Write as _, os::unix::fs::OpenOptionsExt as _, thread,
+};
 
 use cache_lock::FenceError;
 use mongodb::{Client, bson::doc};
@@ -61,7 +63,7 @@ async fn sent_write_is_not_repeated_without_its_session() -> Result<(), FenceErr
 
     let item = items.find_one(which).await?.expect("it exists");
     assert_eq!(item.get_i32("sold").ok(), Some(1));
-    assert!(matches!(written, Err(FenceError::MongoDb(_))), "{written:?}");
+    assert_matches!(written, Err(FenceError::MongoDb(_)));
     Ok(())
 }
 

@@ -276,7 +276,7 @@ async fn lost_kill_delays_the_shutdown_only_until_the_cleanup_ends() {
         assert!(shop.commands.take().iter().any(is_probe));
 
         time::pause();
-        time::advance(Duration::from_secs(120)).await;
+        time::advance(Duration::from_mins(2)).await;
         time::resume();
 
         timeout(HANG, shop.client.clone().shutdown()).await.expect("no session is kept");

@@ -38,7 +38,7 @@ const LAG: u64 = 1_000;
 /// The least time between two failovers: each takes seconds.
 const REST: u64 = 10_000;
 /// An old primary is demoted within this time.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 struct Sentinel {
     redis: ReplicatedRedis,

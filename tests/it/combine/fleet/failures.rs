@@ -1,6 +1,6 @@
 //! Bodies that fail, leaders that give up or disappear, and replies that are lost.
 
-use std::{sync::mpsc, task::Context, thread};
+use std::{assert_matches, sync::mpsc, task::Context, thread};
 
 use test_support::{Proxy, simulation::ROUND_TRIP};
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ async fn error_of_the_body_goes_only_to_a_lone_call() {
     assert!(verdict.contains("\n!its body") && !verdict.contains("BadItem"), "{verdict}");
     assert_eq!(log.matching(|record| record.field("error").contains("BadItem")).len(), 1);
 
-    assert!(matches!(shop.call(&member, &[BAD]).await, Err(Error::BadItem)));
+    assert_matches!(shop.call(&member, &[BAD]).await, Err(Error::BadItem));
 
     let locks = LockManager::in_memory();
     let holder = locks.lock(KEY).await.expect("it is free");
@@ -91,7 +91,7 @@ async fn members_of_a_leader_that_shuts_down_go_local() {
     let returned = shop.post(server, &member, &[2], 3).await;
 
     leader.shutdown().await;
-    assert!(matches!(refused.await, Ok(Err(Error::Lock(LockError::ShutDown)))));
+    assert_matches!(refused.await, Ok(Err(Error::Lock(LockError::ShutDown))));
 
     drop(holder);
     assert_eq!((sold(returned).await, shop.groups()), (vec![20], vec![vec![2]]));
@@ -106,7 +106,7 @@ async fn calls_that_only_time_out_have_not_gone_local() {
 
     let results = tokio::join!(biased; call(&leader), call(&member));
     for (result, locks) in [(results.0, leader), (results.1, member)] {
-        assert!(matches!(result, Err(Error::Lock(LockError::Contended { .. }))), "{result:?}");
+        assert_matches!(result, Err(Error::Lock(LockError::Contended { .. })));
         assert_eq!(locks.stats().went_local, 0);
     }
 }
@@ -148,7 +148,7 @@ async fn calls_that_time_out_are_refused_and_never_run() {
 
     let start = Instant::now();
     for refused in futures_util::future::join_all(calls).await {
-        assert!(matches!(refused, Err(Error::Lock(LockError::Contended { .. }))), "{refused:?}");
+        assert_matches!(refused, Err(Error::Lock(LockError::Contended { .. })));
     }
 
     // The leader may give up as much as 100 ms late.
@@ -280,6 +280,6 @@ async fn member_that_is_dropped_during_its_reply_leaves_its_arguments_to_its_run
 
     drop(holder);
     assert_eq!(guarded(sold(leading)).await, [1]);
-    let thread = dropped_on.recv_timeout(Duration::from_secs(60)).expect("it is dropped");
+    let thread = dropped_on.recv_timeout(Duration::from_mins(1)).expect("it is dropped");
     assert_ne!(thread.as_deref(), Some("cache-lock"));
 }

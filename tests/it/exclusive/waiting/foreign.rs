@@ -1,9 +1,12 @@
 //! Holders and waiters that are not managers. They use a plain `SET key token NX PX`, as other
 //! libraries do.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    assert_matches,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 use cache_lock::{LockError, LockManager};
@@ -76,7 +79,7 @@ async fn lock_without_end_is_reported() {
     server.cli(&["SET", "room", "theirs", "NX"]);
     let waiting = acquiring(&locks, LONG.timeout(ms(50)));
     let error = waiting.await.expect_err("it is held");
-    assert!(matches!(error, LockError::Contended { no_expiry: true, .. }), "{error:?}");
+    assert_matches!(error, LockError::Contended { no_expiry: true, .. });
     wait_until_idle(&locks).await;
     assert_eq!(server.cli(&["DBSIZE"]), "1", "nothing but the foreign record");
 }

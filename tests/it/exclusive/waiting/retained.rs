@@ -25,7 +25,7 @@ simulated! {
 }
 
 /// Shorter than the retained lease, and longer than a claim.
-const DEMANDING: LockOptions = LONG.expire(Duration::from_secs(600));
+const DEMANDING: LockOptions = LONG.expire(Duration::from_mins(10));
 const FENCE: &str = "room:{room}:fence";
 
 fn integer(server: &RedisServer, command: &[&str]) -> i64 {

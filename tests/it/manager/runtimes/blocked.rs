@@ -27,7 +27,7 @@ on_each_store_outside_of_tokio!(
 /// thread.
 const EXPIRE: Duration = Duration::from_secs(9);
 const RENEWED: LockOptions = PATIENT.expire(EXPIRE);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn body_that_blocks_its_thread_keeps_its_lease(store: TestStore) {
     let (here, there) =

@@ -82,7 +82,7 @@ fn releases_that_wait_for_a_blocked_reader_are_sent() {
     let observer = LockManager::builder().connect_lazy(&server.url()).expect("the URL is valid");
     let keys: Vec<_> = (0..64).map(|room| format!("room:{room}")).collect();
     let options =
-        LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(30));
+        LockOptions::new().expire(Duration::from_hours(1)).timeout(Duration::from_secs(30));
 
     let caller = async move {
         borrow_socket(&locks).await;

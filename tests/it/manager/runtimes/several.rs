@@ -134,7 +134,7 @@ fn guard_outlives_its_runtime(store: TestStore) {
 fn resting_runtime_hides_no_restart() {
     let (server, resting) = (RedisServer::start(), current_thread());
     let locks = resting.block_on(LockManager::connect(&server.url())).expect("it runs");
-    let hour = PATIENT.expire(std::time::Duration::from_secs(3600));
+    let hour = PATIENT.expire(std::time::Duration::from_hours(1));
     for _ in 0..20 {
         resting.block_on(locks.run("job", &hour, async |_| ())).expect("it is free");
     }

@@ -17,7 +17,7 @@ fn locks_are_taken_extended_and_released() {
             for number in 0..3 {
                 let key = LockKey::new("room").part(number);
                 let guard = locks.acquire(key, &LockOptions::new()).await.expect("it is free");
-                guard.extend(Duration::from_secs(60)).await.expect("it is ours");
+                guard.extend(Duration::from_mins(1)).await.expect("it is ours");
                 assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
             }
             let value = locks.try_acquire("room", &LockOptions::new()).await;

@@ -1,6 +1,7 @@
 //! A drain treats the computation of a local single flight like a body.
 
 use std::{
+    assert_matches,
     sync::{Mutex, mpsc},
     task::{Context, Poll, Waker},
 };
@@ -57,7 +58,7 @@ async fn waiter_does_not_begin_to_compute() {
     let (_, waited, (interrupted, _)) =
         tokio::join!(biased; dropped, flight(), timed_drain(&job.locks));
 
-    assert!(matches!(waited, Err(SingleFlightError::Lock(LockError::ShutDown))), "{waited:?}");
+    assert_matches!(waited, Err(SingleFlightError::Lock(LockError::ShutDown)));
     assert_eq!(interrupted, 0);
 }
 
@@ -91,5 +92,5 @@ async fn value_is_published_before_the_drain_goes_on() {
 
     leader.await.expect("it ends within the grace");
     let outcome = outcomes.try_recv().expect("the drain was woken");
-    assert!(matches!(outcome, Poll::Ready(Ok(7))), "{outcome:?}");
+    assert_matches!(outcome, Poll::Ready(Ok(7)));
 }

@@ -104,7 +104,7 @@ async fn stale_map_of_a_node_that_is_cut_off_does_not_count() {
     wait_until("the replica has the lock", || records(new) == 1);
     old.kill();
     cluster.take_over(new);
-    guard.extend(Duration::from_secs(3600)).await.expect("the new primary has the lock");
+    guard.extend(Duration::from_hours(1)).await.expect("the new primary has the lock");
     release(guard).await;
     // Each refresh sees the stale map again.
     let guard = hold(&locks, &key, &RENEWED).await;
@@ -179,9 +179,8 @@ async fn tunnel_that_follows_a_failover_stays_in_use() {
     wait_until("the primary lists its replica", || old.cli(&["CLUSTER", "SLOTS"]).contains(&id));
     let tunnel = test_support::Proxy::start(old.port());
     // An attempt ends before a connection to the announced address would time out.
-    let builder = unhurried()
-        .connect_timeout(Duration::from_secs(60))
-        .cluster_refresh(Duration::from_secs(1));
+    let builder =
+        unhurried().connect_timeout(Duration::from_mins(1)).cluster_refresh(Duration::from_secs(1));
     let locks = builder.connect(&old.url_through(tunnel.port())).await.expect("it runs");
     old.kill();
     new.cli(&["CLUSTER", "FAILOVER", "TAKEOVER"]);

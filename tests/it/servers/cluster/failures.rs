@@ -72,7 +72,7 @@ async fn locks_are_acquired_after_two_failovers_in_a_row() {
             old.stop()
         }
         cluster.wait_until_settled();
-        let _ = guard.extend(Duration::from_secs(60)).await;
+        let _ = guard.extend(Duration::from_mins(1)).await;
         assert!(!guard.is_lost());
         release_best_effort(guard).await;
         let after = cycle(&locks, &keys).await;

@@ -104,7 +104,7 @@ async fn request_whose_reply_is_overdue_is_taken_back_after_its_slot_has_moved()
     cycle(&locks, &[KEY.to_owned()]).await;
     let node = cluster.primary(slot);
     node.stop();
-    let hour = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
+    let hour = PATIENT.timeout(Duration::ZERO).expire(Duration::from_hours(1));
     locks.acquire(KEY, &hour).await.expect_err("the node is silent");
     node.cont();
     cluster.finish(cluster.open_migration(slot));

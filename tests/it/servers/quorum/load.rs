@@ -40,7 +40,7 @@ async fn burst(locks: &LockManager, callers: usize, options: LockOptions) -> Vec
 
 /// Its attempts outlast a burst on a busy machine.
 async fn manager_with_long_attempts(ports: impl IntoIterator<Item = u16>) -> LockManager {
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let builder = LockManager::builder().attempt_timeout(Duration::from_mins(1));
     builder.connect(&quorum_url(ports, "0")).await.expect("they run")
 }
 
@@ -64,7 +64,7 @@ async fn burst_is_served_while_leases_are_renewed() {
     let held = locks.acquire(KEY, &PATIENT.expire(Duration::from_secs(4))).await.expect("free");
     // Four renewals take longer than the lease.
     while servers[0].calls("pexpire") < 4 {
-        let errors = burst(&locks, 20_000, PATIENT.timeout(Duration::from_secs(120))).await;
+        let errors = burst(&locks, 20_000, PATIENT.timeout(Duration::from_mins(2))).await;
         assert!(errors.is_empty(), "{} errors, such as: {}", errors.len(), errors[0]);
         assert!(!held.is_lost());
     }

@@ -27,7 +27,7 @@ simulated! {
         short_lease_waits_for_the_longest_that_the_servers_may_have_forgotten;
 }
 
-const WAITING: LockOptions = LockOptions::new().timeout(Duration::from_secs(60));
+const WAITING: LockOptions = LockOptions::new().timeout(Duration::from_mins(1));
 
 fn uptime(server: &RedisServer) -> u64 {
     let info = server.cli(&["INFO", "server"]);

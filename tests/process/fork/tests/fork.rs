@@ -6,7 +6,7 @@ use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions};
 use test_support::{RedisServer, wait_until};
 
 const OPTIONS: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(600)).timeout(Duration::ZERO);
+    LockOptions::new().expire(Duration::from_mins(10)).timeout(Duration::ZERO);
 
 const ACQUIRED: i32 = 10;
 const CONTENDED: i32 = 11;
@@ -99,7 +99,7 @@ fn child_of_a_holder_leaves_its_lease_alone() {
         // Each child takes its own copy of the guard, so the parent's stays in place.
         let mut guard = block_on(locks.acquire("room", &OPTIONS)).ok();
         let mut take = || guard.take().expect("the lock is free");
-        assert_eq!(in_child(|| code(block_on(take().extend(Duration::from_secs(900))))), FORKED);
+        assert_eq!(in_child(|| code(block_on(take().extend(Duration::from_mins(15))))), FORKED);
         assert_eq!(in_child(|| code(block_on(take().release()))), FORKED);
         let dropped = in_child(|| {
             block_on(async { drop(take()) });

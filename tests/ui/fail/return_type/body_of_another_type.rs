@@ -2,7 +2,8 @@ use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "orders")]
 async fn count() -> Result<u32, LockError> {
-    Ok("one")
+    let counted: Result<&str, LockError> = Ok("one");
+    counted
 }
 
 fn main() {}

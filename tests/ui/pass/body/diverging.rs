@@ -12,6 +12,7 @@ fn ignore(error: LockError) {
     drop(error);
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "`or_else` passes it so")]
 fn die(error: LockError) -> ! {
     panic!("{error}")
 }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::Error;
 
-const TTL: Duration = Duration::from_secs(3600);
+const TTL: Duration = Duration::from_hours(1);
 const CACHE: SingleFlight<Recorded> = SingleFlight::new().record(TTL).repeatable();
 
 const KEYS: u32 = 500;

@@ -12,7 +12,7 @@ use super::{
     new_token, of_callers, repeat,
 };
 
-const PAGES: SingleFlight<Recorded> = SingleFlight::new().record(Duration::from_secs(3600));
+const PAGES: SingleFlight<Recorded> = SingleFlight::new().record(Duration::from_hours(1));
 
 /// The name of a size, its bytes, and the callers.
 const CASES: [(&str, usize, u32); 9] = [

@@ -1,6 +1,9 @@
 //! Leases that their waiters do not take.
 
-use std::task::{Context, Poll, Waker};
+use std::{
+    assert_matches,
+    task::{Context, Poll, Waker},
+};
 
 use super::*;
 
@@ -69,7 +72,7 @@ fn woken_waiter_without_time_for_its_request_reports_contention() {
     key.at(now, |machine| machine.join(&woken));
 
     let refusal = key.at(deadline, |machine| machine.give_up(&woken));
-    assert!(matches!(refusal, Some(Refusal::Busy { .. })), "{refusal:?}");
+    assert_matches!(refusal, Some(Refusal::Busy { .. }));
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn slow_caller_without_pushes_gets_new_offers_with_yields_between() {
     for _ in 0..2 {
         let now = START + fire(&mut key);
         let pass = key.request();
-        assert!(matches!(&pass.kind, RequestKind::Pass(old) if old.yields && old.token == token));
+        assert_matches!(&pass.kind, RequestKind::Pass(old) if old.yields && old.token == token);
         key.at(now, |machine| {
             machine.on_response(&pass.token, Ok(AcquireResponse::Free { listed: false }))
         });

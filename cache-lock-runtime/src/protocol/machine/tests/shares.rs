@@ -1,5 +1,7 @@
 //! Waiters that need a further request after other waiters have got a share or a permit.
 
+use std::assert_matches;
+
 use super::*;
 
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -44,19 +46,19 @@ fn success(lane: Lane, sent_at: Instant) -> AcquireResponse {
 #[test]
 fn reader_without_time_for_its_request_reports_contention() {
     let refusal = refusal_of_second(Lane::Read, ATTEMPT / 100);
-    assert!(matches!(refusal, Some(Refusal::Busy { .. })), "{refusal:?}");
+    assert_matches!(refusal, Some(Refusal::Busy { .. }));
 }
 
 #[test]
 fn waiter_without_time_for_its_permit_reports_contention() {
     let refusal = refusal_of_second(Lane::Permit, ATTEMPT / 100);
-    assert!(matches!(refusal, Some(Refusal::Busy { .. })), "{refusal:?}");
+    assert_matches!(refusal, Some(Refusal::Busy { .. }));
 }
 
 #[test]
 fn silence_for_a_whole_attempt_is_not_contention() {
     for lane in [Lane::Read, Lane::Permit] {
         let refusal = refusal_of_second(lane, ATTEMPT);
-        assert!(matches!(refusal, Some(Refusal::Backend(_))), "{lane:?}: {refusal:?}");
+        assert_matches!(refusal, Some(Refusal::Backend(_)), "{lane:?}: {refusal:?}");
     }
 }

@@ -1,6 +1,9 @@
 //! Callers that arrive while their manager yields the lock.
 
-use std::task::{Context, Poll, Waker};
+use std::{
+    assert_matches,
+    task::{Context, Poll, Waker},
+};
 
 use super::*;
 
@@ -59,7 +62,7 @@ fn yield_that_fails_is_no_contention() {
     let (key, _) = failing();
 
     let refusal = refusal_of_a_try(key);
-    assert!(matches!(refusal, Some(Refusal::Backend(_))), "{refusal:?}");
+    assert_matches!(refusal, Some(Refusal::Backend(_)));
 }
 
 #[test]

@@ -32,7 +32,7 @@ use crate::{
 const NEVER: Duration = LONG_LEASE;
 /// The timeout of a call that is meant to become overdue.
 const SOON: Duration = Duration::from_millis(10);
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 struct Setup {
     link: Arc<Link>,

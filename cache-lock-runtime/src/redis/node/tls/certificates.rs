@@ -160,11 +160,8 @@ impl Certificates {
 fn provider() -> Result<Arc<CryptoProvider>, BackendError> {
     let provider = CryptoProvider::get_default().cloned();
     #[cfg(feature = "tls")]
-    #[allow(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, but it is the documented provider of `tls`"
-    )]
-    let provider = provider.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
+    let provider =
+        provider.or_else(|| Some(Arc::new(rustls::crypto::aws_lc_rs::default_provider())));
 
     provider.ok_or_else(|| {
         let message = "TLS needs a crypto provider; call `CryptoProvider::install_default` before you \

@@ -11,7 +11,7 @@ use crate::{redis::node::address::Address, types::error::BackendError, util::clo
 /// How long a sentinel's last reply counts after the sentinel has gone. With less, one that is cut
 /// off leads the manager back to the old primary sooner. With more, an old epoch wins for longer
 /// after an operator has reset the epochs.
-const FORGET_REPLY_AFTER: Duration = Duration::from_secs(60);
+const FORGET_REPLY_AFTER: Duration = Duration::from_mins(1);
 
 /// What is known about one sentinel.
 #[derive(Clone, Default)]

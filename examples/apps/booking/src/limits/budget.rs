@@ -81,7 +81,7 @@ impl<K> fmt::Debug for Budget<K> {
 mod tests {
     use super::{Budget, Duration, Instant, Rate};
 
-    const MINUTE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_mins(1);
 
     #[test]
     fn a_budget_is_spent_and_refills_evenly() {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::destination::Destination;
 use super::flash::Flash;
@@ -232,7 +232,7 @@ fn filled(
 }
 
 /// What is wrong, and what to do.
-fn summary(error: &ApiError, next: Destination) -> Markup {
+fn summary(error: &ApiError, next: Destination) -> Html {
     let (title, text) = match error {
         // Nothing else is forbidden here.
         ApiError::Forbidden(text) => (problem::OUTDATED, (*text).to_owned()),
@@ -250,7 +250,7 @@ fn summary(error: &ApiError, next: Destination) -> Markup {
     alert(title, &more)
 }
 
-fn email_field(value: &str, errors: &[FieldError]) -> Markup {
+fn email_field(value: &str, errors: &[FieldError]) -> Html {
     EMAIL.html(errors, |aria| {
         html! {
             input #email name="email" type="email" value=(value) required autocomplete="username"
@@ -260,7 +260,7 @@ fn email_field(value: &str, errors: &[FieldError]) -> Markup {
     })
 }
 
-fn password_field(kind: Kind, errors: &[FieldError]) -> Markup {
+fn password_field(kind: Kind, errors: &[FieldError]) -> Html {
     let (autocomplete, hint) = match kind {
         Kind::Login => ("current-password", None),
         Kind::Register => {

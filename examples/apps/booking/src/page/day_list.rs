@@ -1,7 +1,7 @@
 //! The list of a page of slots, and the links to the pages beside it: on the page, and in the
 //! stream that keeps the page up to date.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use time::OffsetDateTime;
 
 use super::destination::Destination;
@@ -23,7 +23,7 @@ pub(super) enum Place {
 }
 
 /// The items of the list, as they are `now` to the viewer.
-pub(super) fn items(slots: &DaySlots, viewer: Option<UserId>, now: OffsetDateTime) -> Markup {
+pub(super) fn items(slots: &DaySlots, viewer: Option<UserId>, now: OffsetDateTime) -> Html {
     html! { @for slot in slots.slots.iter() { (slot_item::item(slot, viewer, now)) } }
 }
 
@@ -34,7 +34,7 @@ pub(super) fn pages(
     page: DayPage,
     slots: &DaySlots,
     place: Place,
-) -> Markup {
+) -> Html {
     let earlier = page.earlier().map(to);
     let later = page.later().filter(|_| slots.more).map(to);
     let label = match place {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use time::Duration;
 
 use super::day_list::{self, NO_SUCH_PAGE, Place};
@@ -148,7 +148,7 @@ struct Content {
     title: String,
     email: Option<crate::domain::Email>,
     here: DayPage,
-    html: Markup,
+    html: Html,
 }
 
 impl Content {
@@ -167,7 +167,7 @@ async fn content(
     state: &AppState,
     visitor: &Visitor,
     page: DayPage,
-    alert: Option<Markup>,
+    alert: Option<Html>,
 ) -> Result<Content, ApiError> {
     let slots = slots_of(&*state.repository, page).await?;
     if slots.slots.is_empty() && page.number() > 1 {
@@ -233,7 +233,7 @@ fn none(page: DayPage) -> &'static str {
 }
 
 /// Links to the day before, to today, and to the day after.
-pub(super) fn navigation([previous, today, next]: [Destination; 3], is_today: bool) -> Markup {
+pub(super) fn navigation([previous, today, next]: [Destination; 3], is_today: bool) -> Html {
     html! {
         nav.days aria-label="Day" {
             ul role="list" {
@@ -246,7 +246,7 @@ pub(super) fn navigation([previous, today, next]: [Destination; 3], is_today: bo
 }
 
 /// Renders the result of the last form.
-fn flash_message(flash: Flash, slots: &[Slot]) -> Markup {
+fn flash_message(flash: Flash, slots: &[Slot]) -> Html {
     let slot = flash.slot().and_then(|id| slots.iter().find(|slot| slot.id == id));
     match (flash, slot) {
         (Flash::Booked(_), Some(slot)) => {
@@ -263,6 +263,6 @@ fn flash_message(flash: Flash, slots: &[Slot]) -> Markup {
     }
 }
 
-fn link(slot: &Slot, text: &str) -> Markup {
+fn link(slot: &Slot, text: &str) -> Html {
     html! { a href={ "#slot-" (slot.id) } { (text) } }
 }

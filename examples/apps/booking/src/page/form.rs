@@ -1,6 +1,6 @@
 //! The fields of a form, and what is wrong with them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::domain::FieldError;
 
@@ -25,11 +25,7 @@ pub(super) struct Aria {
 
 impl Field {
     /// The field: its label, its hint, what is wrong with it, and its control.
-    pub(super) fn html(
-        self,
-        errors: &[FieldError],
-        control: impl FnOnce(&Aria) -> Markup,
-    ) -> Markup {
+    pub(super) fn html(self, errors: &[FieldError], control: impl FnOnce(&Aria) -> Html) -> Html {
         let Self { name, label, hint } = self;
         let error = errors.iter().find(|error| error.field == name);
         let about = [hint.map(|_| format!("{name}-hint")), error.map(|_| format!("{name}-error"))];
@@ -53,7 +49,7 @@ impl Field {
 }
 
 /// A list of all errors, each linked to its field.
-pub(super) fn error_summary(fields: &[Field], errors: &[FieldError]) -> Markup {
+pub(super) fn error_summary(fields: &[Field], errors: &[FieldError]) -> Html {
     let field = |error: &FieldError| fields.iter().find(|field| field.name == error.field);
     html! {
         ul {

@@ -3,7 +3,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use cookie::Cookie;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::assets::{ICON, SCRIPT, STYLE};
 use super::cookies;
@@ -29,7 +29,7 @@ pub(super) struct Page<'a> {
     /// Where to come back to after a login.
     pub(super) here: Destination,
     /// What is in `main`.
-    pub(super) content: Markup,
+    pub(super) content: Html,
 }
 
 impl Page<'_> {
@@ -91,7 +91,7 @@ impl Page<'_> {
 
 /// The hidden fields of a visitor's form: the CSRF token, and the page to return to if a new login
 /// is needed.
-pub(super) fn form_fields(visitor: &Visitor, next: Destination) -> Markup {
+pub(super) fn form_fields(visitor: &Visitor, next: Destination) -> Html {
     html! {
         input type="hidden" name="csrf" value=(visitor.csrf().unwrap_or_default());
         input type="hidden" name="next" value=(next);
@@ -99,7 +99,7 @@ pub(super) fn form_fields(visitor: &Visitor, next: Destination) -> Markup {
 }
 
 /// A status message. It takes the focus, so that a screen reader starts with it.
-pub(super) fn notice(text: &str, more: Option<Markup>) -> Markup {
+pub(super) fn notice(text: &str, more: Option<Html>) -> Html {
     html! {
         div.notice tabindex="-1" autofocus role="group" aria-label="Message" {
             p { (text) @if let Some(more) = more { " " (more) } }
@@ -108,7 +108,7 @@ pub(super) fn notice(text: &str, more: Option<Markup>) -> Markup {
 }
 
 /// An error message, which takes the focus as a notice does.
-pub(super) fn alert(title: &str, more: &Markup) -> Markup {
+pub(super) fn alert(title: &str, more: &Html) -> Html {
     html! {
         div.problem tabindex="-1" autofocus role="group" aria-labelledby="problem" {
             h2 #problem { (title) }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 use super::destination::Destination;
@@ -137,7 +137,7 @@ async fn form(
     }
 }
 
-fn summary(error: &ApiError) -> Markup {
+fn summary(error: &ApiError) -> Html {
     let (title, text) = problem::words(error);
     let fields = [TITLE, DAY, FROM, TO, ZONE, REPEAT, UNTIL];
     let more = match error {
@@ -147,7 +147,7 @@ fn summary(error: &ApiError) -> Markup {
     alert(title, &more)
 }
 
-fn input(field: Field, kind: &str, value: &str, errors: &[FieldError]) -> Markup {
+fn input(field: Field, kind: &str, value: &str, errors: &[FieldError]) -> Html {
     let name = field.name;
     field.html(errors, |aria| {
         html! {
@@ -157,7 +157,7 @@ fn input(field: Field, kind: &str, value: &str, errors: &[FieldError]) -> Markup
     })
 }
 
-fn repeat(chosen: &str, errors: &[FieldError]) -> Markup {
+fn repeat(chosen: &str, errors: &[FieldError]) -> Html {
     let words = |repeat| match repeat {
         Repeat::Daily => "Every day",
         Repeat::Weekdays => "Monday to Friday",

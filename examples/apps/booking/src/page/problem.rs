@@ -142,7 +142,7 @@ mod tests {
             (Duration::from_millis(1500), "in 2 seconds"),
             (Duration::from_secs(90), "in 90 seconds"),
             (Duration::from_secs(91), "in 2 minutes"),
-            (Duration::from_secs(600), "in 10 minutes"),
+            (Duration::from_mins(10), "in 10 minutes"),
         ] {
             assert_eq!(from_now(wait), text);
         }

@@ -1,6 +1,6 @@
 //! A slot in the list, on the page and in the stream that keeps the page up to date.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use time::format_description::StaticFormatDescription;
 use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
@@ -70,7 +70,7 @@ impl State {
 
 /// Renders a slot as a list item, in its state at `now`. Items that look the same have identical
 /// markup.
-pub(super) fn item(slot: &Slot, viewer: Option<UserId>, now: OffsetDateTime) -> Markup {
+pub(super) fn item(slot: &Slot, viewer: Option<UserId>, now: OffsetDateTime) -> Html {
     let state = State::of(slot, viewer, now);
     let label = label(slot);
     let details = html! {
@@ -86,7 +86,7 @@ pub(super) fn item(slot: &Slot, viewer: Option<UserId>, now: OffsetDateTime) -> 
 }
 
 /// Like `item`, for an organiser, who also sees the slot's owner.
-pub(super) fn organised(slot: &Slot, owner: Option<&Email>, now: OffsetDateTime) -> Markup {
+pub(super) fn organised(slot: &Slot, owner: Option<&Email>, now: OffsetDateTime) -> Html {
     let state = State::of(slot, None, now);
     let details = html! {
         p.when { (times(slot)) }
@@ -100,7 +100,7 @@ pub(super) fn organised(slot: &Slot, owner: Option<&Email>, now: OffsetDateTime)
 }
 
 /// A slot of the user's own, among those of other days.
-pub(super) fn own(slot: &Slot, now: OffsetDateTime) -> Markup {
+pub(super) fn own(slot: &Slot, now: OffsetDateTime) -> Html {
     let state = State::of(slot, slot.booking.as_ref().map(|booking| booking.user), now);
     let day = long(slot.day);
     let label = format!("{}, {day}", label(slot));
@@ -122,9 +122,9 @@ fn card(
     slot: &Slot,
     state: State,
     label: &str,
-    details: &Markup,
+    details: &Html,
     action: Option<(&str, &str)>,
-) -> Markup {
+) -> Html {
     html! {
         li.slot.(state.name()) id={ "slot-" (slot.id) } data-state=(state.text()) data-label=(label)
             data-starts=(milliseconds(slot.starts)) data-begun=(state.begun().text())
@@ -138,7 +138,7 @@ fn card(
 
 /// A button that performs `action` on a slot. `shown` is the visible text. The accessible name adds
 /// `label`, so that a screen reader's list of buttons identifies the slot.
-pub(super) fn button(slot: &Slot, action: &str, shown: &str, label: &str) -> Markup {
+pub(super) fn button(slot: &Slot, action: &str, shown: &str, label: &str) -> Html {
     html! {
         button.(action) form=(FORM) formaction={ "/page/slots/" (slot.id) "/" (action) } {
             (shown) span.unseen { " " (label) }
@@ -157,14 +157,14 @@ pub(super) fn long(day: Day) -> String {
 }
 
 /// The start and end times. A slot may last 24 hours and end on the next day.
-fn times(slot: &Slot) -> Markup {
+fn times(slot: &Slot) -> Html {
     html! {
         (time(slot.starts)) "–" (time(slot.ends))
         @if Day::of(slot.ends) != slot.day { " the next day" }
     }
 }
 
-fn time(time: OffsetDateTime) -> Markup {
+fn time(time: OffsetDateTime) -> Html {
     let exact = time.format(&Rfc3339).unwrap_or_default();
     html! { time datetime=(exact) { (clock(time)) } }
 }

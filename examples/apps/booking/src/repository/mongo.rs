@@ -21,7 +21,7 @@ const DUPLICATE_KEY: i32 = 11000;
 const LONGEST_OPERATION: Duration = Duration::from_secs(5);
 
 /// Building an index takes far longer than a request if the collection is large or the disk is busy.
-const LONGEST_INDEX_BUILD: Duration = Duration::from_secs(300);
+const LONGEST_INDEX_BUILD: Duration = Duration::from_mins(5);
 
 /// Users and slots in MongoDB.
 ///

@@ -125,7 +125,7 @@ mod tests {
             eviction.await.expect("it has to go");
             drop(permit);
         });
-        let ready = tokio::time::timeout(Duration::from_secs(60), places.ready()).await;
+        let ready = tokio::time::timeout(Duration::from_mins(1), places.ready()).await;
         drop(ready.expect("there is room for the next one"));
         oldest.await.expect("it was evicted");
         assert!(

@@ -301,7 +301,7 @@ async fn responses_have_security_headers() {
 
 #[test]
 fn issued_tokens_have_the_format_that_these_tests_assume() {
-    let tokens = tokens(std::time::Duration::from_secs(600));
+    let tokens = tokens(std::time::Duration::from_mins(10));
     let ours = signed(&json!({ "alg": "HS256" }), &claims("organiser", 600), SECRET);
     let identity = tokens.verify(&ours).expect("it is valid");
     assert_eq!(identity.role, Role::Organiser);

@@ -25,7 +25,7 @@ fn booking(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     // If the service starts when it should have refused to, fail rather than hang.
     let started = Instant::now();
     while child.try_wait().expect("it is our child").is_none() {
-        if started.elapsed() > Duration::from_secs(60) {
+        if started.elapsed() > Duration::from_mins(1) {
             child.kill().expect("it is our child");
         }
         std::thread::sleep(Duration::from_millis(10));

@@ -1,8 +1,8 @@
 //! Large numbers of clients must not deny service to others.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{assert_matches, net::IpAddr};
 
 use booking::accounts;
 use booking::app::{AppState, Settings};
@@ -172,7 +172,7 @@ async fn a_login_from_a_known_network_does_not_queue_behind_a_flood() {
 #[tokio::test]
 async fn password_spraying_is_stopped_and_valid_logins_spend_no_budget() {
     // The budget regains no attempt during the test.
-    let failures_by_address = Rate::new(3, Duration::from_secs(24 * 3600));
+    let failures_by_address = Rate::new(3, Duration::from_hours(24));
     let (state, home) = with_ann(Rates { failures_by_address, ..Rates::default() }).await;
     let login = async |address, email: &str| {
         accounts::login(&state, address, email, Password::attempt(PASSWORD)).await.map(drop)
@@ -183,9 +183,9 @@ async fn password_spraying_is_stopped_and_valid_logins_spend_no_budget() {
     for number in 0..3 {
         login(home, "ann@example.org").await.expect("the password is right");
         let sprayed = login(home, &format!("user{number}@example.org")).await;
-        assert!(matches!(sprayed, Err(ApiError::WrongCredentials)), "{sprayed:?}");
+        assert_matches!(sprayed, Err(ApiError::WrongCredentials));
     }
-    assert!(matches!(login(home, bob).await, Err(ApiError::TooMany(_))));
+    assert_matches!(login(home, bob).await, Err(ApiError::TooMany(_)));
     login(home, "ann@example.org").await.expect("her account knows the address");
     login(bobs, bob).await.expect("other addresses have their own budgets");
 }

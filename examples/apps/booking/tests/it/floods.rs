@@ -15,7 +15,7 @@ async fn dial(service: &Service) -> TcpStream {
 /// Reads until the service closes the connection.
 async fn rest(stream: &mut TcpStream) -> String {
     let mut text = Vec::new();
-    let all = tokio::time::timeout(Duration::from_secs(60), stream.read_to_end(&mut text)).await;
+    let all = tokio::time::timeout(Duration::from_mins(1), stream.read_to_end(&mut text)).await;
     // A connection that is reset is closed, too.
     let _ = all.expect("the service closes it");
     String::from_utf8_lossy(&text).into_owned()
@@ -98,7 +98,7 @@ async fn a_client_that_never_reads_does_not_keep_its_connection() {
     // Write until the service closes the connection, which stalls once the buffers of both sides
     // are full.
     let flood = async { while stream.write_all(&request).await.is_ok() {} };
-    assert!(tokio::time::timeout(Duration::from_secs(60), flood).await.is_ok(), "it is closed");
+    assert!(tokio::time::timeout(Duration::from_mins(1), flood).await.is_ok(), "it is closed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,7 +221,7 @@ async fn an_unread_log_blocks_no_request() {
         // More lines than a pipe holds.
         for _ in 0..1000 {
             let response = client.call(hyper::Method::GET, "/healthz", None, None);
-            let response = tokio::time::timeout(Duration::from_secs(60), response).await;
+            let response = tokio::time::timeout(Duration::from_mins(1), response).await;
             assert_eq!(
                 response.expect("it is not held up").expect("the request succeeds").status,
                 200

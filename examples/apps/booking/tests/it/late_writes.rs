@@ -1,6 +1,6 @@
 //! Each write of a booking or a cancellation is dropped, applied without a reply, or applied late.
 
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use booking::app::Settings;
 use booking::booking::Bookings;
@@ -80,10 +80,10 @@ async fn cancel_and_book_again(trial: Trial) {
     assert!(studio.book(ann).await);
 
     let first = trial.disturb(studio.bookings.cancel(studio.slot, ann)).await;
-    assert!(matches!(first, Ok(_) | Err(ApiError::OutcomeOpen(_))), "{first:?}");
+    assert_matches!(first, Ok(_) | Err(ApiError::OutcomeOpen(_)));
 
     let repeat = studio.bookings.cancel(studio.slot, ann).await;
-    assert!(matches!(repeat, Ok(_) | Err(ApiError::NotFound(_))), "{repeat:?}");
+    assert_matches!(repeat, Ok(_) | Err(ApiError::NotFound(_)));
 
     assert!(studio.book(ann).await);
     assert!(!studio.book(bob).await, "the confirmed booking is gone");
@@ -99,7 +99,7 @@ async fn cancel_and_reconsider(trial: Trial) {
     assert!(studio.book(ann).await);
 
     let first = trial.disturb(studio.bookings.cancel(studio.slot, ann)).await;
-    assert!(matches!(first, Ok(_) | Err(ApiError::OutcomeOpen(_))), "{first:?}");
+    assert_matches!(first, Ok(_) | Err(ApiError::OutcomeOpen(_)));
 
     assert!(studio.book(ann).await);
     trial.deliver().await;
@@ -117,7 +117,7 @@ async fn book_and_reconsider(trial: Trial, is_repeat: bool) {
 
     drop(trial.disturb(studio.bookings.book(studio.slot, ann)).await);
     let cancelled = studio.bookings.cancel(studio.slot, ann).await;
-    assert!(matches!(cancelled, Ok(_) | Err(ApiError::NotFound(_))), "{cancelled:?}");
+    assert_matches!(cancelled, Ok(_) | Err(ApiError::NotFound(_)));
     trial.deliver().await;
 
     assert_eq!(studio.owner().await, None, "after {cancelled:?}");
@@ -180,5 +180,5 @@ async fn slot_does_not_count_as_free_without_its_lock() {
 
     let cancelled = studio.bookings.cancel(studio.slot, UserId::random()).await;
 
-    assert!(matches!(cancelled, Err(ApiError::Unavailable)), "{cancelled:?}");
+    assert_matches!(cancelled, Err(ApiError::Unavailable));
 }

@@ -230,11 +230,11 @@ async fn a_retry_after_the_slot_has_begun_gets_the_same_response() {
     let service = Service::start_at(&later, &arguments, &redis.url(), uri, Stdio::null()).await;
     let tokens = booking::auth::Tokens::new(
         &booking::auth::Secret::new(crate::service::SECRET).expect("it is strong"),
-        Duration::from_secs(600),
+        Duration::from_mins(10),
         booking::clock::Clock::set_to(crate::service::now() + time::Duration::hours(49)),
     );
     let tokens = tokens.expect("it is a secret");
-    let then = crate::service::tokens(Duration::from_secs(600));
+    let then = crate::service::tokens(Duration::from_mins(10));
     let user = then.verify(&olga).expect("it is valid").user;
     let olga = tokens.issue(user, Role::Organiser).expect("it signs").text;
     let again = keyed(&service, "/slots", Some(&olga), "s-1", &body).await;

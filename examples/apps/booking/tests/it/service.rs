@@ -182,14 +182,14 @@ pub(crate) fn slot_in(hours: i64) -> Value {
 
 /// A token of a new user.
 pub(crate) fn token(role: Role) -> String {
-    let tokens = tokens(Duration::from_secs(600));
+    let tokens = tokens(Duration::from_mins(10));
     tokens.issue(UserId::random(), role).expect("it signs").text
 }
 
 /// Like `token`, for a service whose clock starts at `time`.
 pub(crate) fn token_at(time: &str, role: Role) -> String {
     let time = OffsetDateTime::parse(time, &Rfc3339).expect("it is a time");
-    let tokens = tokens_at(time, Duration::from_secs(600));
+    let tokens = tokens_at(time, Duration::from_mins(10));
     tokens.issue(UserId::random(), role).expect("it signs").text
 }
 

@@ -88,5 +88,5 @@ fn a_replica_exits_when_its_parent_is_killed() {
     assert!(warning.contains("run only one replica"), "the replica listens: {warning}");
     let (ended, end) = mpsc::channel();
     std::thread::spawn(move || ended.send(stderr.read_to_string(&mut String::new()).is_ok()));
-    assert_eq!(end.recv_timeout(Duration::from_secs(60)), Ok(true), "the replica is still there");
+    assert_eq!(end.recv_timeout(Duration::from_mins(1)), Ok(true), "the replica is still there");
 }

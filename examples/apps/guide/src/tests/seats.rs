@@ -33,7 +33,7 @@ pub(crate) async fn hold(db: &Database, seat: i32, user: &str) -> Result<bool, E
         return Ok(false);
     }
 
-    let until = DateTime::now().saturating_add_duration(Duration::from_secs(600));
+    let until = DateTime::now().saturating_add_duration(Duration::from_mins(10));
     let held = doc! { "$set": { "user": user, "held_until": until } };
     Ok(seats.update_one(doc! { "_id": seat }, held).await?)
 }
@@ -110,7 +110,7 @@ pub(crate) async fn pay(
 }
 
 const PRICE: SingleFlight<Recorded> =
-    SingleFlight::new().record(Duration::from_secs(60)).repeatable();
+    SingleFlight::new().record(Duration::from_mins(1)).repeatable();
 
 pub(crate) async fn price(
     locks: &LockManager,

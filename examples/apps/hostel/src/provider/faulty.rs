@@ -91,6 +91,8 @@ impl<P: Provider> Provider for FaultyProvider<P> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::provider::LocalProvider;
 
@@ -104,7 +106,7 @@ mod tests {
         let provider = provider(0.0, 1.0);
         for number in 0..100 {
             let response = provider.authorise(&format!("key-{number}"), 900).await;
-            assert!(matches!(response, Err(ProviderError::TimedOut)), "{response:?}");
+            assert_matches!(response, Err(ProviderError::TimedOut));
         }
         let taken = provider.books().await.expect("they can be read").len();
         assert!((20..80).contains(&taken), "{taken} of 100");
@@ -114,7 +116,7 @@ mod tests {
     async fn a_declined_payment_is_not_in_the_books() {
         let provider = provider(1.0, 0.0);
         let response = provider.authorise("key", 900).await;
-        assert!(matches!(response, Err(ProviderError::Declined)), "{response:?}");
+        assert_matches!(response, Err(ProviderError::Declined));
         assert!(provider.refund("other").await.is_ok(), "only payments are declined");
         assert_eq!(provider.books().await.expect("they can be read").len(), 1);
     }

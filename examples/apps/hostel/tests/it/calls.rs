@@ -1,5 +1,7 @@
 //! What each call does, on both stores.
 
+use std::assert_matches;
+
 use hostel::error::HostelError;
 use hostel::hostel::{Hostel, Receipt};
 use hostel::model::PaymentState;
@@ -66,8 +68,8 @@ async fn a_bed_is_reserved_moved_and_cancelled<S: Store, P: Provider>(hostel: Ho
     assert_eq!(room_of(&hostel, "ann").await, None);
     let audit = read_snapshot(&hostel).await.audit();
     assert_eq!((audit.captured, audit.banked, audit.refunded), (0, 0, 2));
-    assert!(matches!(hostel.cancel("ann").await, Err(HostelError::NoBed)));
-    assert!(matches!(hostel.move_room("ann", 1, "c").await, Err(HostelError::NoBed)));
+    assert_matches!(hostel.cancel("ann").await, Err(HostelError::NoBed));
+    assert_matches!(hostel.move_room("ann", 1, "c").await, Err(HostelError::NoBed));
 }
 
 async fn a_full_room_keeps_its_occupants<S: Store, P: Provider>(hostel: Hostel<S, P>) {
@@ -75,9 +77,9 @@ async fn a_full_room_keeps_its_occupants<S: Store, P: Provider>(hostel: Hostel<S
     hostel.reserve("bob", 2, "b").await.expect("it is free");
     for number in 0..3 {
         let reserved = hostel.reserve("cy", 1, &format!("c{number}")).await;
-        assert!(matches!(reserved, Err(HostelError::RoomFull(1))), "{reserved:?}");
+        assert_matches!(reserved, Err(HostelError::RoomFull(1)));
         let moved = hostel.move_room("bob", 1, &format!("m{number}")).await;
-        assert!(matches!(moved, Err(HostelError::RoomFull(1))), "{moved:?}");
+        assert_matches!(moved, Err(HostelError::RoomFull(1)));
     }
     let rooms = sound(&read_snapshot(&hostel).await);
     assert_eq!(rooms, [(1, vec!["ann".to_owned()]), (2, vec!["bob".to_owned()])]);
@@ -86,11 +88,11 @@ async fn a_full_room_keeps_its_occupants<S: Store, P: Provider>(hostel: Hostel<S
 
 async fn a_missing_student_takes_no_bed<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     let reserved = hostel.reserve("nobody", 1, "n").await;
-    assert!(matches!(reserved, Err(HostelError::NoSuchStudent(_))), "{reserved:?}");
+    assert_matches!(reserved, Err(HostelError::NoSuchStudent(_)));
     let moved = hostel.move_room("nobody", 1, "m").await;
-    assert!(matches!(moved, Err(HostelError::NoSuchStudent(_))), "{moved:?}");
+    assert_matches!(moved, Err(HostelError::NoSuchStudent(_)));
     let cancelled = hostel.cancel("nobody").await;
-    assert!(matches!(cancelled, Err(HostelError::NoSuchStudent(_))), "{cancelled:?}");
+    assert_matches!(cancelled, Err(HostelError::NoSuchStudent(_)));
     assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec![]), (2, vec![])]);
     // The provider does not know who is enrolled, so the payment is made and then refunded.
     assert_eq!(payment(&hostel, "n").await, PaymentState::Refunded);
@@ -101,10 +103,10 @@ async fn a_missing_student_takes_no_bed<S: Store, P: Provider>(hostel: Hostel<S,
 
 async fn a_missing_room_is_refused_without_a_charge<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     let reserved = hostel.reserve("ann", 9, "a").await;
-    assert!(matches!(reserved, Err(HostelError::NoSuchRoom(9))), "{reserved:?}");
+    assert_matches!(reserved, Err(HostelError::NoSuchRoom(9)));
     hostel.reserve("ann", 1, "b").await.expect("it is free");
     let moved = hostel.move_room("ann", 9, "c").await;
-    assert!(matches!(moved, Err(HostelError::NoSuchRoom(9))), "{moved:?}");
+    assert_matches!(moved, Err(HostelError::NoSuchRoom(9)));
     assert_eq!(room_of(&hostel, "ann").await, Some(1));
     assert_eq!(hostel.provider.books().await.expect("they can be read").len(), 1);
 }
@@ -114,10 +116,10 @@ async fn a_student_has_one_bed<S: Store, P: Provider>(hostel: Hostel<S, P>) {
         tokio::join!(hostel.reserve("ann", 1, "a"), hostel.reserve("ann", 2, "b"));
     let (won, lost) = if first.is_ok() { (first, second) } else { (second, first) };
     let room = won.expect("one of them has it").room;
-    assert!(matches!(lost, Err(HostelError::HasBed { room: has }) if has == room), "{lost:?}");
+    assert_matches!(lost, Err(HostelError::HasBed { room: has }) if has == room);
     assert_eq!(room_of(&hostel, "ann").await, Some(room));
     let moved = hostel.move_room("ann", room, "c").await;
-    assert!(matches!(moved, Err(HostelError::HasBed { .. })), "{moved:?}");
+    assert_matches!(moved, Err(HostelError::HasBed { .. }));
     assert_eq!(room_of(&hostel, "ann").await, Some(room));
 }
 
@@ -138,11 +140,11 @@ async fn a_key_is_for_one_purpose<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     hostel.reserve("ann", 1, "a").await.expect("it is free");
     for (student, room) in [("bob", 1), ("bob", 2), ("ann", 2)] {
         let reserved = hostel.reserve(student, room, "a").await;
-        assert!(matches!(reserved, Err(HostelError::KeyUsed(_))), "{reserved:?}");
+        assert_matches!(reserved, Err(HostelError::KeyUsed(_)));
     }
     hostel.cancel("ann").await.expect("there is one");
     let reserved = hostel.reserve("ann", 1, "a").await;
-    assert!(matches!(reserved, Err(HostelError::Refunded(_))), "{reserved:?}");
+    assert_matches!(reserved, Err(HostelError::Refunded(_)));
     assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec![]), (2, vec![])]);
 }
 
@@ -176,9 +178,9 @@ async fn a_declined_or_timed_out_payment_leaves_no_trace<S: Store, P: Provider>(
         assert_eq!(payment(&hostel, &key).await, PaymentState::Refunded);
         // A delayed request must find the key closed.
         let late = hostel.provider.authorise(&key, 900).await;
-        assert!(matches!(late, Err(ProviderError::Closed)), "{late:?}");
+        assert_matches!(late, Err(ProviderError::Closed));
         let late = hostel.provider.capture(&key).await;
-        assert!(matches!(late, Err(ProviderError::Closed)), "{late:?}");
+        assert_matches!(late, Err(ProviderError::Closed));
     }
 }
 
@@ -200,7 +202,7 @@ async fn a_race_for_one_bed_has_one_winner<S: Store, P: Provider>(hostel: Hostel
     let outcomes = [ann, bob, cy];
     assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "{outcomes:?}");
     for outcome in outcomes {
-        assert!(matches!(outcome, Ok(_) | Err(HostelError::RoomFull(1))), "{outcome:?}");
+        assert_matches!(outcome, Ok(_) | Err(HostelError::RoomFull(1)));
     }
     assert_eq!(read_snapshot(&hostel).await.audit().banked, 900);
     sound(&read_snapshot(&hostel).await);

@@ -1,6 +1,8 @@
 //! Stale holders that do not know that they have lost their lock. They use a separate lock manager,
 //! so only the fences stop them.
 
+use std::assert_matches;
+
 use cache_lock::{LockGuard, LockManager, LockOptions};
 use hostel::error::HostelError;
 use hostel::hostel::Hostel;
@@ -195,7 +197,7 @@ async fn write_of_a_deleted_document_fails<S: Store, P: Provider>(hostel: Hostel
         store.remove_occupant(&lock, 9999, "ann").await,
         store.set_payment(&lock, "deleted", PaymentState::Authorised, true).await,
     ] {
-        assert!(matches!(written, Err(StoreError::Deleted)), "{written:?}");
+        assert_matches!(written, Err(StoreError::Deleted));
     }
 }
 
@@ -225,6 +227,6 @@ async fn books_agree_after_a_loss_whose_writes_were_accepted() {
 
         recover(&hostel).await;
         sound(&read_snapshot(&hostel).await);
-        assert!(matches!(hostel.cancel("ann").await, Ok(_) | Err(HostelError::NoBed)));
+        assert_matches!(hostel.cancel("ann").await, Ok(_) | Err(HostelError::NoBed));
     }
 }

@@ -9,7 +9,7 @@ use test_support::{Data, MongoServer, Output, RedisServer, ReplicatedRedis, wait
 use crate::command::{hostel, number, sound_reports, start};
 
 /// A timeout far above anything that these tests wait for.
-const HANG: Duration = Duration::from_secs(60);
+const HANG: Duration = Duration::from_mins(1);
 
 const SMALL: [&str; 6] = ["--students", "120", "--rooms", "6", "--chaos", "0.3"];
 

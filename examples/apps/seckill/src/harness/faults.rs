@@ -15,7 +15,7 @@ use crate::sale::model::{Item, Order};
 const FREEZE: Duration = Duration::from_millis(1500);
 
 /// The buyer that freezes wakes up after this time even if no other buyer has bought.
-const LONGEST_FREEZE: Duration = Duration::from_secs(60);
+const LONGEST_FREEZE: Duration = Duration::from_mins(1);
 
 /// The inventory as one purchase sees it.
 #[derive(Debug, Clone)]

@@ -1,6 +1,6 @@
 //! Both inventories behave alike, and a purchase calls their operations in the right order.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use cache_lock::{LockGuard, LockManager, LockOptions};
 use seckill::harness::cli::Mode;
@@ -60,7 +60,7 @@ async fn keeps_its_promises(inventory: impl Inventory) -> seckill::sale::invento
     let alone = inventory.sell(&newer, 2, &deleted).await;
     let in_a_group = inventory.sell_group(&newer, "deleted", 2, &[deleted]).await;
     for sold in [alone, in_a_group] {
-        assert!(matches!(sold, Err(InventoryError::UnknownItem(_))), "{sold:?}");
+        assert_matches!(sold, Err(InventoryError::UnknownItem(_)));
     }
 
     // Selling is idempotent.

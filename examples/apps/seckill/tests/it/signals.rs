@@ -5,7 +5,7 @@ use std::time::Duration;
 use mongodb::Client;
 use test_support::{MongoServer, RedisServer, Running, wait_until};
 
-const HANG: Duration = Duration::from_secs(60);
+const HANG: Duration = Duration::from_mins(1);
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_seckill");
 

@@ -201,7 +201,7 @@ async fn sale_survives_disconnects_a_rolling_restart_and_a_restart_of_redis() {
     clients.wait_for_disconnects(250);
     clients.has_ended.store(true, SeqCst);
     let confirmed =
-        timeout(Duration::from_secs(60), buying.join_all()).await.expect("the item is not blocked");
+        timeout(Duration::from_mins(1), buying.join_all()).await.expect("the item is not blocked");
     for shop in new {
         stop(shop);
     }

@@ -13,7 +13,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-pub(crate) const HANG: Duration = Duration::from_secs(60);
+pub(crate) const HANG: Duration = Duration::from_mins(1);
 
 /// Each test has its own MongoDB, and a small machine cannot start them all at once.
 static DEPLOYMENTS: Semaphore = Semaphore::const_new(3);

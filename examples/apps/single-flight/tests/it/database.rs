@@ -1,5 +1,7 @@
 //! Both databases behave alike.
 
+use std::assert_matches;
+
 use example_support::mongodb_at;
 use mongodb::bson::oid::ObjectId;
 use single_flight::database::{
@@ -34,7 +36,7 @@ async fn migrate(database: impl Database) {
         assert!(pool.advance(20, version).await.expect("the request succeeds"));
     }
     pool.end(2, Outcome::Migrated).await.expect("the request succeeds");
-    assert!(matches!(pool.book(7, 1).await, Err(DatabaseError::NotMigrated { .. })));
+    assert_matches!(pool.book(7, 1).await, Err(DatabaseError::NotMigrated { .. }));
     for _ in 0..2 {
         pool.book(7, TARGET).await.expect("the request succeeds");
     }

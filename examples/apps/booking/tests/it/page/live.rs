@@ -33,7 +33,7 @@ impl Events {
     /// The next event, or `None` when the stream has ended. A timeout makes the test fail rather
     /// than hang.
     pub(super) async fn next(&mut self) -> Option<String> {
-        let next = tokio::time::timeout(Duration::from_secs(60), self.read());
+        let next = tokio::time::timeout(Duration::from_mins(1), self.read());
         next.await.expect("there is an event, or the end")
     }
 
@@ -47,7 +47,7 @@ impl Events {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), list).await.expect("there is another list")
+        tokio::time::timeout(Duration::from_mins(1), list).await.expect("there is another list")
     }
 
     /// Waits for the end of the stream, and asserts that only beats precede it.
@@ -191,6 +191,6 @@ async fn a_stream_ends_at_shutdown_and_does_not_delay_it() {
     events.next().await.expect("there is a list at once");
     service.replica.terminate().expect("it runs");
     events.end().await;
-    let end = tokio::time::timeout(Duration::from_secs(60), service.replica.wait()).await;
+    let end = tokio::time::timeout(Duration::from_mins(1), service.replica.wait()).await;
     assert!(end.expect("nothing holds it up").expect("it ends").success());
 }

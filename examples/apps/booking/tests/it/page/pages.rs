@@ -78,7 +78,7 @@ async fn each_slot_of_a_day_is_on_one_page_which_links_and_bookings_lead_to() {
         let stream = format!("{day}/events?page={wrong}");
         let mut stranger = Visitor::new(&service);
         // A stream would go on for ever.
-        let response = tokio::time::timeout(Duration::from_secs(60), stranger.get(&stream)).await;
+        let response = tokio::time::timeout(Duration::from_mins(1), stranger.get(&stream)).await;
         assert_eq!(response.map(|response| response.status.as_u16()), Ok(404), "{wrong:?}");
     }
 }
