@@ -27,6 +27,9 @@ impl LockManager {
     /// so a task that holds a read guard must not wait for a second guard on that key: that call
     /// would time out. Overlapping readers of one manager need no request.
     ///
+    /// A task that holds a read guard must not wait for the write lock either. A writer that has given
+    /// up delays readers for up to 100 ms, and one whose process is killed or paused for up to 1.5 s.
+    ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
     /// use cache_lock::{LockManager, LockOptions};
@@ -74,6 +77,8 @@ impl LockManager {
     /// Acquires one of `permits` permits, as from a semaphore that all processes share.
     ///
     /// Range: 1 to 1,000. If callers disagree on the number, the greatest one is the bound.
+    /// All waiters of a manager use the number of its latest call, so calls that differ on purpose
+    /// need separate managers. A higher number applies at once, and a lower one from the next request on.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {

@@ -1,5 +1,8 @@
 //! The gauges of held locks. They are sampled, since a lock's age changes without an event. Sampling
 //! also adds no work to an acquisition.
+//!
+//! If several managers of a process hold old locks of one prefix, the gauge of the oldest hold has the
+//! latest sample of any of them, which may not be the greatest age.
 
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! The part of a section that its holder shares with a shutdown and with reentrant calls.
 //!
-//! It is stored in the lease's allocation, since one more would slow every lock. The lease does not
-//! read it, and only `Section` changes the stage.
+//! It is stored in the lease's allocation, since one more would slow every lock. The lease reads only
+//! whether an inner call is running, and only `Section` changes the stage.
 
 use std::sync::{Arc, OnceLock};
 

@@ -3,6 +3,9 @@
 //! On Linux a subreaper adopts the orphans among its descendants, so no process can leave its tree,
 //! and `/proc` lists that tree. On other systems nothing is found, and callers are left with the
 //! command's process group.
+//!
+//! Among hundreds of processes, a walk can miss a descendant in another process group. After a crash or
+//! a timeout of the command, the lock is then held until that descendant exits.
 
 use std::{collections::HashSet, fs, io, path::Path, process};
 

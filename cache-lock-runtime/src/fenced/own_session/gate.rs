@@ -16,6 +16,11 @@
 //! ```
 //!
 //! In either state, the gate is removed when its [cleanup](super::cleanup) ends.
+//!
+//! A gate belongs to one `Client` and one key, so each process and each key can leave a stuck upsert of
+//! its own. So can each opening without evidence, as when the probes wait long for a connection. A body
+//! that cancels an upsert which waits for its own transaction, and then sends another one outside that
+//! transaction, waits until the cleanup gives up or MongoDB aborts the transaction.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

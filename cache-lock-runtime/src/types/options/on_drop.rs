@@ -11,7 +11,8 @@ pub enum OnDrop {
     /// The lock stays held for one more second, so that a write that the body has already sent
     /// arrives before the next holder starts.
     ///
-    /// There is no delay for a reader, a permit or a single flight.
+    /// There is no delay for a reader, a permit or a single flight, or after a panic of the body. The
+    /// server holds the delay, so the process may exit meanwhile if it calls `shutdown` first.
     #[default]
     Delay,
     /// The lock is released at once. Use it for a body that writes nothing, or whose only effect is
