@@ -168,7 +168,7 @@ fn check_duplicate(item: &ItemFn, errors: &mut Errors) {
     for attr in item.attrs.iter().filter(|attr| is_cache_lock(attr)) {
         errors.on(
             attr.path(),
-            "duplicate `#[cache_lock]`; if the prefixes differ, move this attribute and the body to a function that this one calls; if they are the same, list both values in one attribute, as in `keys = [a, b]`",
+            "duplicate `#[cache_lock]`; to hold both locks, list them in one attribute, as in `keys = [a, b]`, and pass `LockKey`s without `prefix` if the prefixes differ; to reject a repeated call, move `skip_if_locked` and `hold_at_least` to an empty function, and call that before this one",
         );
     }
 }

@@ -287,4 +287,7 @@ fn manual_stays_short() {
 
     let manual = words(|path| !path.starts_with("internals") && !path.starts_with("benchmarks"));
     assert!(manual <= 24_000, "the manual has {manual} words");
+
+    let internals = words(|path| path.starts_with("internals"));
+    assert!(internals <= 20_000, "the internals have {internals} words");
 }

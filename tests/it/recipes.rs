@@ -1,12 +1,15 @@
 //! The recipes of the manual keep their promises, whichever of their requests fails.
 
 mod hold_at_least;
+mod kinds;
 mod leader;
 #[cfg(feature = "serde")]
 mod nightly;
 #[cfg(feature = "serde")]
 mod payment;
 mod readme;
+#[cfg(feature = "serde")]
+mod shared_work;
 mod sweep;
 mod tickets;
 

@@ -52,7 +52,7 @@ async fn lock_delay_follows_paused_clock() {
     let call = locks.run("job", &options, async |_| sleep(2 * HOUR).await);
     timeout(HOUR, call).await.expect_err("it is dropped");
 
-    // A waiter adds up to a sixteenth as jitter.
+    // After its own lock delay, a manager leaves the lock to others for 100 ms.
     let waited = locks.lock("job").await.expect("released").waited();
     assert!(waited.as_millis() == 1100, "{waited:?}");
 }

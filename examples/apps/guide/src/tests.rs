@@ -1,6 +1,8 @@
 //! Each version of the sale keeps stock and orders consistent while clients retry and disconnect.
 
+mod clicks;
 mod combined;
+mod exports;
 mod late_writes;
 mod responses;
 mod seats;
