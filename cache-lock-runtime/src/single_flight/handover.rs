@@ -6,18 +6,21 @@
 use std::{
     sync::Arc,
     task::{Context, Wake, Waker},
+    time::Duration,
 };
 
 use futures_util::future::BoxFuture;
 
 use crate::{
     driver::{Alarm, Driver},
-    engine::flights::LEAD_TIMEOUT,
     util::{clock::Instant, mutex::Mutex},
 };
 
-/// The task moves when this is dropped, and after [`LEAD_TIMEOUT`] in any case, since its caller may be
-/// parked or blocked.
+/// A caller that is parked or blocked delays the others by this time. With less, the writes to a near
+/// server would move too.
+const LONGEST_STAY: Duration = Duration::from_millis(5);
+
+/// The task moves when this is dropped, and after [`LONGEST_STAY`] in any case.
 pub(super) struct Handover {
     shared: Arc<Shared>,
     _alarm: Alarm,
@@ -48,7 +51,7 @@ impl Handover {
         let state = Mutex::new(State { task: Some(task), is_due: false });
         let shared = Arc::new(Shared { driver: Arc::clone(driver), state });
         let waker = Waker::from(Arc::clone(&shared));
-        Self { shared, _alarm: driver.wake_at(Instant::now() + LEAD_TIMEOUT, waker) }
+        Self { shared, _alarm: driver.wake_at(Instant::now() + LONGEST_STAY, waker) }
     }
 
     /// Polls the task, unless it has ended or moved.

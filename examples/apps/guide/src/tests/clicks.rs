@@ -5,7 +5,7 @@ use cache_lock::{LockError, cache_lock};
 
 use crate::Error;
 
-/// Returns `None` if this user has ordered this item within the last second.
+/// Returns `None` if this user has clicked on this item within the last second.
 #[cache_lock(
     prefix = "click",
     key = "{user}:{item}",

@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 
 use crate::Error;
 
-/// A client that stops reading loses its permit after `max_hold`.
+/// `max_hold` frees the permit of a client that stops reading. It must cover your longest export.
 const EXPORT: LockOptions = LockOptions::new().max_hold(Duration::from_mins(10));
 
 async fn export(State(locks): State<LockManager>) -> Result<Body, Error> {
@@ -22,7 +22,7 @@ async fn export(State(locks): State<LockManager>) -> Result<Body, Error> {
     Ok(Body::from_stream(lines))
 }
 
-pub(crate) fn routes(locks: LockManager) -> Router {
+pub(crate) fn routes<S>(locks: LockManager) -> Router<S> {
     Router::new().route("/export", get(export)).with_state(locks)
 }
 
@@ -50,7 +50,8 @@ mod checks {
         let store = MemoryStore::new();
         let manager = |()| LockManager::builder().in_memory(store.clone()).expect("it is valid");
         let processes = [(); 2].map(manager);
-        assert!(routes(processes[0].clone()).has_routes());
+        let service = Router::<u8>::new().merge(routes(processes[0].clone()));
+        assert!(service.has_routes());
 
         let [read, left, stalled] = burst(&processes).await.try_into().expect("there are three");
         assert_eq!(to_bytes(read, 100).await.expect("it is whole"), "1\n2\n3\n");
