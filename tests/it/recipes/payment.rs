@@ -1,6 +1,6 @@
 //! The recipe "A payment that a client retries", followed by its tests.
 
-use std::{assert_matches, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockError, LockKey, LockManager, LockOptions, OnLost};
 use cache_lock::{SingleFlight, single_flight::Recorded};
@@ -84,6 +84,8 @@ impl Provider {
 }
 
 mod tests {
+    use std::assert_matches;
+
     use anyhow::{Result, ensure};
     use tokio::time::timeout;
 
