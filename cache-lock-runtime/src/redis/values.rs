@@ -143,7 +143,16 @@ impl RedisStore {
         read: Read<'_>,
         give_up: Instant,
     ) -> Result<(Value, Value), BackendError> {
-        let send = |call| self.call(&name.key, call, give_up);
+        let has_replied = AtomicBool::new(false);
+        let send = async |call| match self.call(&name.key, call, give_up).await {
+            // A further request gets only the remaining time, so it does not show that the server is down.
+            Err(error)
+                if error.kind() == BackendErrorKind::Timeout && has_replied.load(Relaxed) =>
+            {
+                Err(BackendError::overloaded())
+            }
+            reply => reply.inspect(|_| has_replied.store(true, Relaxed)),
+        };
         let with_time = async |call| match read {
             Read::Unlocked { wants_time: false } => Ok((send(call).await?, NO_EXPIRY)),
             // The short call goes first, so that a second large value cannot hold it back.

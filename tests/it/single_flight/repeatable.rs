@@ -7,7 +7,7 @@ use cache_lock::{
     single_flight::{Kind, Recorded},
 };
 use futures_util::future::join_all;
-use test_support::{Cluster, Fault, Proxy, RedisServer};
+use test_support::{Cluster, Direction, Fault, Proxy, RedisServer};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Failed, HOUR, Work, call, is_contended};
@@ -39,6 +39,7 @@ simulated! {
         lone_caller_does_not_watch_a_slow_holder,
         views_are_served_in_a_lasting_overload,
         burst_is_no_outage,
+        late_second_request_is_no_outage,
         flight_computes_during_and_after_a_drain,
         caller_that_joins_late_gets_a_new_unrecordable_value,
         computation_without_the_server_cannot_wait_for_itself,
@@ -372,6 +373,23 @@ async fn burst_is_no_outage() {
     view_all(LockManager::connect(&server.url()).await.expect("it runs")).await;
     view_all(connect_through(&server, &link).await).await;
     assert_eq!(work.begun(), 200);
+}
+
+/// A large value takes a second request, which gets only the rest of the read's time.
+async fn late_second_request_is_no_outage() {
+    let server = RedisServer::start();
+    let writer = LockManager::connect(&server.url()).await.expect("it runs");
+    let large = async || Ok::<_, Failed>("x".repeat(100_000));
+    writer.single_flight("large", &CACHE, large).await.expect("it computes");
+    assert_eq!(value(&writer, "small", CACHE, 1).await, Some(1));
+
+    let link = Proxy::start(server.port());
+    let locks = connect_through(&server, &link).await;
+    link.set(Direction::Replies, Fault::Delay(ms(600)));
+
+    let computed = locks.single_flight("large", &CACHE, async || Ok::<_, Failed>(String::new()));
+    assert_eq!(computed.await.expect("it computes alone"), "");
+    assert_eq!(value(&locks, "small", CACHE, 2).await, Some(1));
 }
 
 async fn flight_computes_during_and_after_a_drain() {
