@@ -1,8 +1,9 @@
 //! Private MongoDB servers.
 
+mod failed_write;
 mod faults;
+mod proxy;
 mod wire;
-mod write_proxy;
 
 use std::env;
 use std::fs;
@@ -10,6 +11,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 pub use self::faults::{Trial, fail_each_write};
+pub use self::proxy::{Fate, MongoProxy, MongoRequest};
 use crate::port::free_port;
 use crate::process::Process;
 use crate::temp_dir::TempDir;

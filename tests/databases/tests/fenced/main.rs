@@ -17,7 +17,6 @@ mod objects;
 mod property;
 mod property_inputs;
 mod recipe;
-mod relay;
 mod replica_set;
 mod restricted;
 mod rollback;

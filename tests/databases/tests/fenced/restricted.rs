@@ -1,12 +1,13 @@
 //! Fenced writes need no sessions, no further privileges and no timer.
 
 use std::{
-    assert_matches, fs::OpenOptions, io::Write as _, os::unix::fs::OpenOptionsExt as _, thread,
+    assert_matches, fs::OpenOptions, io::Write as _, os::unix::fs::OpenOptionsExt as _, sync::Arc,
+    thread,
 };
 
 use cache_lock::FenceError;
 use mongodb::{Client, bson::doc};
-use test_support::{Direction, MongoServer, Proxy, TempDir, eventually};
+use test_support::{Direction, Fate, MongoProxy, MongoServer, Proxy, TempDir, eventually};
 use tokio::{runtime, sync::oneshot, time::timeout};
 
 use crate::{
@@ -14,17 +15,16 @@ use crate::{
     common::{HANG, assert_stale, holders},
     deployments::{Deployment, admin, mongod},
     methods::Method,
-    relay::{Fate, Relay},
     replica_set::Commands,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn server_without_sessions_accepts_each_write() -> Result<(), FenceError> {
     let server = MongoServer::private();
-    let relay = Relay::start(server.port()).await;
-    relay.hide_sessions();
+    let proxy = MongoProxy::start(server.port());
+    proxy.hide_sessions();
 
-    let (client, commands) = Commands::record(&relay.uri()).await;
+    let (client, commands) = Commands::record(&proxy.uri()).await;
     let items = items_of(&client);
     let [older, newer] = holders().await;
 
@@ -44,15 +44,15 @@ async fn server_without_sessions_accepts_each_write() -> Result<(), FenceError> 
 #[tokio::test(flavor = "multi_thread")]
 async fn sent_write_is_not_repeated_without_its_session() -> Result<(), FenceError> {
     let Some(deployment) = Deployment::one_member() else { return Ok(()) };
-    let relay = Relay::start(deployment.members[0].port()).await;
-    let items = items_of(&Client::with_uri_str(relay.uri()).await?);
+    let proxy = Arc::new(MongoProxy::start(deployment.members[0].port()));
+    let items = items_of(&Client::with_uri_str(proxy.uri()).await?);
     let which = doc! { "_id": 1 };
     items.insert_one(&which).await?;
 
-    let mut first_update = Some(relay.clone());
-    relay.set_rule(move |request| match first_update.take_if(|_| request.contains("$inc")) {
-        Some(relay) => {
-            relay.hide_sessions();
+    let mut first_update = Some(Arc::clone(&proxy));
+    proxy.set_rule(move |request| match first_update.take_if(|_| request.contains("$inc")) {
+        Some(proxy) => {
+            proxy.hide_sessions();
             Fate::LosesItsReply
         }
         None => Fate::Passes,

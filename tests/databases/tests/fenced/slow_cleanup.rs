@@ -17,7 +17,7 @@ use mongodb::{
     Client,
     bson::{Document, doc},
 };
-use test_support::eventually;
+use test_support::{Fate, MongoProxy, MongoRequest, eventually};
 use tokio::{
     runtime,
     sync::Notify,
@@ -30,35 +30,34 @@ use crate::{
     common::{HANG, run_cases, until},
     deployments::{Deployment, admin},
     methods::Method,
-    relay::{Fate, Relay, Request},
     replica_set::Commands,
 };
 
-/// A client that reaches the server through a relay, and sells one item.
+/// A client that reaches the server through a proxy, and sells one item.
 struct Shop {
-    relay: Relay,
+    proxy: MongoProxy,
     client: Client,
     commands: Commands,
     lock: LockGuard,
     item: Document,
 }
 
-fn is_probe_request(request: &Request) -> bool {
+fn is_probe_request(request: &MongoRequest) -> bool {
     request.contains("cache_lock")
 }
 
 impl Shop {
     /// `name` is also the client's name, the item's ID and the lock's key.
     async fn open(port: u16, name: &str, options: &str) -> Self {
-        let relay = Relay::start(port).await;
-        let uri = format!("{}&appName={name}{options}", relay.uri());
+        let proxy = MongoProxy::start(port);
+        let uri = format!("{}&appName={name}{options}", proxy.uri());
         let (client, commands) = Commands::record(&uri).await;
 
         let item = doc! { "_id": name };
         items_of(&client).insert_one(&item).await.expect("the server replies");
 
         let lock = LockManager::in_memory().lock(name).await.expect("the lock is free");
-        Self { relay, client, commands, lock, item }
+        Self { proxy, client, commands, lock, item }
     }
 
     /// The manual's purchase.
@@ -82,11 +81,11 @@ impl Shop {
         &self,
         call: impl Future<Output = Result<bool, FenceError>>,
         marker: &'static str,
-        mut rule: impl FnMut(&Request) -> Fate + Send + 'static,
+        mut rule: impl FnMut(&MongoRequest) -> Fate + Send + 'static,
     ) {
         let sent = Arc::new(Notify::new());
         let mut notifier = Some(Arc::clone(&sent));
-        self.relay.set_rule(move |request| match notifier.take_if(|_| request.contains(marker)) {
+        self.proxy.set_rule(move |request| match notifier.take_if(|_| request.contains(marker)) {
             Some(notifier) => {
                 notifier.notify_one();
                 Fate::IsLost
@@ -105,7 +104,7 @@ const UPDATE: &str = "$inc";
 /// The BSON of `upsert: true`.
 const UPSERT: &str = "\x08upsert\0\x01";
 
-fn lose_probes(request: &Request) -> Fate {
+fn lose_probes(request: &MongoRequest) -> Fate {
     if is_probe_request(request) { Fate::IsLost } else { Fate::Passes }
 }
 
@@ -127,12 +126,12 @@ async fn purchase_waits_for_no_probe(port: u16) {
 async fn silent_connections_cost_one_purchase_each(port: u16) {
     const POOL: usize = 10;
     let shop = Shop::open(port, "silent", &format!("&minPoolSize={POOL}")).await;
-    eventually("the pool is full", || shop.relay.connections() > POOL).await;
+    eventually("the pool is full", || shop.proxy.connections() > POOL).await;
 
-    let first_new = shop.relay.connections();
+    let first_new = shop.proxy.connections();
     let lost = Arc::new(Notify::new());
     let notifier = Arc::clone(&lost);
-    shop.relay.set_rule(move |request| {
+    shop.proxy.set_rule(move |request| {
         if request.connection >= first_new || !request.contains("findAndModify") {
             return lose_probes(request);
         }
@@ -237,14 +236,14 @@ async fn sale_goes_on_behind_a_long_queue_for_the_pool() {
     };
 
     // The drop makes the pool connect again, and a lost handshake would block it for good.
-    shop.relay.set_rule(|request| {
+    shop.proxy.set_rule(|request| {
         let is_purchase = request.contains("findAndModify") && !is_probe_request(request);
         if is_purchase { Fate::IsLost } else { Fate::Passes }
     });
     shop.commands.take();
     tokio::select! {
         written = shop.buy() => panic!("{written:?}"),
-        () = fill_queue => shop.relay.set_rule(|_| Fate::Passes),
+        () = fill_queue => shop.proxy.set_rule(|_| Fate::Passes),
     }
 
     succeeds(shop.buy()).await;
@@ -258,7 +257,7 @@ async fn lost_kill_delays_the_shutdown_only_until_the_cleanup_ends() {
 
     let lost_kills = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&lost_kills);
-    let rule = move |request: &Request| {
+    let rule = move |request: &MongoRequest| {
         if !request.contains("killSessions") {
             return lose_probes(request);
         }

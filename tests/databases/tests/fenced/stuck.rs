@@ -8,7 +8,7 @@ use mongodb::{
     Client, ClientSession,
     bson::{Document, doc},
 };
-use test_support::{Direction, Proxy, eventually};
+use test_support::{Direction, Fate, MongoProxy, Proxy, eventually};
 use tokio::{runtime, sync::oneshot, time::timeout};
 
 use crate::{
@@ -17,7 +17,6 @@ use crate::{
     deployments::{Deployment, admin, direct},
     log::Log,
     methods::Method,
-    relay::{Fate, Relay},
     replica_set::Commands,
     rollback::elect,
 };
@@ -194,11 +193,11 @@ async fn only_upserts_of_its_client_and_key_wait(uri: String) {
 }
 
 async fn reply_after_a_silence_closes_the_gate_again(uri: String, port: u16) {
-    let relay = Relay::start(port).await;
-    let own_uri = format!("{}&appName=again", relay.uri());
+    let proxy = MongoProxy::start(port);
+    let own_uri = format!("{}&appName=again", proxy.uri());
     let blocked = Blocked::through(&uri, &own_uri, "again", Method::Upsert).await;
 
-    relay.set_rule(|request| match request.contains("cache_lock") {
+    proxy.set_rule(|request| match request.contains("cache_lock") {
         true => Fate::IsLost,
         false => Fate::Passes,
     });
@@ -206,7 +205,7 @@ async fn reply_after_a_silence_closes_the_gate_again(uri: String, port: u16) {
     does_not_wait(insert(Method::Upsert, &blocked.lock, &blocked.client)).await;
 
     // The second probe from now is sent after the reply to the first.
-    relay.set_rule(|_| Fate::Passes);
+    proxy.set_rule(|_| Fate::Passes);
     blocked.commands.take();
     blocked.after_probes(2).await;
 

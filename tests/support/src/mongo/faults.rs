@@ -22,7 +22,7 @@ use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
 use super::{
     MongoServer,
-    write_proxy::{Arrival, Fault, Resets, Seen, WriteProxy},
+    failed_write::{Arrival, FailedWrite, Fault, Resets, Seen},
 };
 
 const COMMIT: &str = "commitTransaction";
@@ -34,7 +34,7 @@ static NEXT_NUMBER: AtomicU32 = AtomicU32::new(2);
 #[derive(Clone, Debug)]
 pub struct Trial {
     number: u32,
-    proxy: Arc<WriteProxy>,
+    write: Arc<FailedWrite>,
 }
 
 impl Trial {
@@ -47,14 +47,14 @@ impl Trial {
     /// The connection string that all clients of the trial must use.
     #[must_use]
     pub fn uri(&self) -> String {
-        format!("mongodb://127.0.0.1:{}/?directConnection=true", self.proxy.port())
+        self.write.proxy.uri()
     }
 
     /// Runs the operation whose writes fail.
     pub async fn disturb<T>(&self, operation: impl Future<Output = T>) -> T {
-        self.proxy.set_armed(true);
+        self.write.set_armed(true);
         let outcome = operation.await;
-        self.proxy.set_armed(false);
+        self.write.set_armed(false);
 
         outcome
     }
@@ -70,7 +70,7 @@ impl Trial {
         end_lease: impl Future,
     ) -> Result<T, E> {
         let mut operation = pin!(self.disturb(operation));
-        while self.proxy.seen().reset_retries < 2 {
+        while self.write.seen().reset_retries < 2 {
             if let Ok(outcome) = timeout(Duration::from_millis(5), &mut operation).await {
                 return outcome;
             }
@@ -88,8 +88,8 @@ impl Trial {
     /// # Panics
     /// When the server cannot be reached.
     pub async fn deliver(&self) {
-        let proxy = Arc::clone(&self.proxy);
-        tokio::task::spawn_blocking(move || proxy.finish()).await.expect("the server replies");
+        let write = Arc::clone(&self.write);
+        tokio::task::spawn_blocking(move || write.finish()).await.expect("the server replies");
     }
 }
 
@@ -160,15 +160,15 @@ impl<T: Fn(Trial) -> F, F: Future<Output = ()> + Send + 'static> Trials<T> {
             let turn = Arc::clone(&self.turns).acquire_owned().await.expect("it is open");
             self.started += 1;
 
-            let proxy = Arc::new(WriteProxy::start(self.port, fault));
+            let write = Arc::new(FailedWrite::start(self.port, fault));
             let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-            let trial = Trial { number, proxy: Arc::clone(&proxy) };
+            let trial = Trial { number, write: Arc::clone(&write) };
             let test = tokio::spawn((self.test)(trial));
 
             running.spawn(async move {
                 let outcome = test.await;
                 drop(turn);
-                (fault, proxy.seen(), outcome)
+                (fault, write.seen(), outcome)
             });
         }
 

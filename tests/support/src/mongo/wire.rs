@@ -61,9 +61,19 @@ impl Message {
         Some((session, number))
     }
 
+    /// Renames the field with which a server announces its sessions.
+    pub(super) fn hide_sessions(&mut self) {
+        if let Some(field) = self.position(b"logicalSessionTimeoutMinutes") {
+            self.0[field] = b'x';
+        }
+    }
+
+    pub(super) fn position(&self, marker: &[u8]) -> Option<usize> {
+        self.0.windows(marker.len()).position(|window| window == marker)
+    }
+
     /// The `length` bytes after the first occurrence of `marker`.
     fn after(&self, marker: &[u8], length: usize) -> Option<&[u8]> {
-        let at = self.0.windows(marker.len()).position(|window| window == marker)?;
-        self.0[at + marker.len()..].get(..length)
+        self.0[self.position(marker)? + marker.len()..].get(..length)
     }
 }

@@ -1,15 +1,16 @@
-//! A proxy for MongoDB that resets the connection of one write, and may deliver that write later.
+//! A fault that resets the connection of one write to MongoDB, and may deliver that write later.
 
 use std::{
-    io::{self, Write as _},
-    net::{Shutdown, TcpListener, TcpStream},
-    sync::{Arc, Mutex, MutexGuard},
-    thread,
+    io::Write as _,
+    net::TcpStream,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use super::wire::{Kind, Message};
-use crate::port::free_port;
+use super::{
+    proxy::{Fate, MongoProxy, lock},
+    wire::{Kind, Message},
+};
 
 /// How long the later requests wait for a late write. It may itself wait for their transaction.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -36,7 +37,7 @@ pub(super) enum Arrival {
     Never,
     /// After this many later requests.
     After(usize),
-    /// At [`WriteProxy::finish`].
+    /// At [`FailedWrite::finish`].
     Last,
 }
 
@@ -52,8 +53,8 @@ pub(super) struct Seen {
 }
 
 #[derive(Debug)]
-pub(super) struct WriteProxy {
-    port: u16,
+pub(super) struct FailedWrite {
+    pub(super) proxy: MongoProxy,
     state: Arc<Mutex<State>>,
 }
 
@@ -62,7 +63,6 @@ struct State {
     server: u16,
     fault: Option<Fault>,
     is_armed: bool,
-    is_closed: bool,
     seen: Seen,
     /// The failed write, while its retries are reset.
     awaits_retry: Option<Message>,
@@ -70,23 +70,17 @@ struct State {
     held: Option<Message>,
     /// The connection of a delivered write that has no reply yet.
     unanswered: Option<TcpStream>,
-    clients: Vec<TcpStream>,
 }
 
-impl WriteProxy {
+impl FailedWrite {
     pub(super) fn start(server: u16, fault: Option<Fault>) -> Self {
-        let port = free_port();
-        let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
         let state = Arc::new(Mutex::new(State { server, fault, ..State::default() }));
 
+        let proxy = MongoProxy::start(server);
         let shared = Arc::clone(&state);
-        thread::spawn(move || accept(&listener, &shared));
+        proxy.set_rule(move |request| lock(&shared).decide(&request.message));
 
-        Self { port, state }
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        self.port
+        Self { proxy, state }
     }
 
     pub(super) fn set_armed(&self, is_armed: bool) {
@@ -111,26 +105,11 @@ impl WriteProxy {
     }
 }
 
-impl Drop for WriteProxy {
-    fn drop(&mut self) {
-        let mut state = lock(&self.state);
-        state.is_closed = true;
-        for client in state.clients.drain(..) {
-            drop(client.shutdown(Shutdown::Both));
-        }
-        drop(state);
-
-        // This wakes the listener.
-        drop(TcpStream::connect(("127.0.0.1", self.port)));
-    }
-}
-
 impl State {
-    /// Returns false if the request's connection must be reset.
-    fn admit(&mut self, request: &Message) -> bool {
+    fn decide(&mut self, request: &Message) -> Fate {
         let kind = request.kind();
         if kind == Kind::Other {
-            return true;
+            return Fate::Passes;
         }
 
         if self.awaits_retry.as_ref().is_some_and(|failed| request.is_retry_of(failed)) {
@@ -138,7 +117,7 @@ impl State {
             if self.fault.is_some_and(|fault| fault.resets == Resets::FirstRetry) {
                 self.awaits_retry = None;
             }
-            return false;
+            return Fate::IsReset;
         }
 
         if self.is_armed && kind == Kind::Write {
@@ -147,7 +126,7 @@ impl State {
 
             if self.fault.is_some_and(|fault| fault.write == position) {
                 self.fail(request);
-                return false;
+                return Fate::IsReset;
             }
         }
 
@@ -155,7 +134,7 @@ impl State {
         if self.held.is_some() {
             self.seen.later_requests += 1;
         }
-        true
+        Fate::Passes
     }
 
     fn fail(&mut self, write: &Message) {
@@ -186,45 +165,4 @@ impl State {
             self.unanswered = Some(server);
         }
     }
-}
-
-fn accept(listener: &TcpListener, state: &Arc<Mutex<State>>) {
-    for client in listener.incoming().flatten() {
-        let mut locked = lock(state);
-        if locked.is_closed {
-            return;
-        }
-        locked.clients.push(client.try_clone().expect("the socket is open"));
-
-        let state = Arc::clone(state);
-        thread::spawn(move || serve(client, &state));
-    }
-}
-
-/// Forwards the requests of one connection until it ends.
-fn serve(mut client: TcpStream, state: &Mutex<State>) -> io::Result<()> {
-    let port = lock(state).server;
-    let mut server = TcpStream::connect(("127.0.0.1", port))?;
-    server.set_nodelay(true)?;
-    client.set_nodelay(true)?;
-
-    let mut replies = server.try_clone()?;
-    let mut receiver = client.try_clone()?;
-    thread::spawn(move || io::copy(&mut replies, &mut receiver));
-
-    while let Ok(request) = Message::read(&mut client) {
-        let is_admitted = lock(state).admit(&request);
-        if !is_admitted {
-            break;
-        }
-
-        server.write_all(request.bytes())?;
-    }
-
-    drop(server.shutdown(Shutdown::Both));
-    client.shutdown(Shutdown::Both)
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().expect("no thread of the proxy has panicked")
 }
