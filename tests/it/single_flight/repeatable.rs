@@ -7,7 +7,7 @@ use cache_lock::{
     single_flight::{Kind, Recorded},
 };
 use futures_util::future::join_all;
-use test_support::{Cluster, Direction, Fault, Proxy, RedisServer};
+use test_support::{Cluster, Fault, Proxy, RedisServer};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Failed, HOUR, Work, call, is_contended};
@@ -383,9 +383,8 @@ async fn late_second_request_is_no_outage() {
     writer.single_flight("large", &CACHE, large).await.expect("it computes");
     assert_eq!(value(&writer, "small", CACHE, 1).await, Some(1));
 
-    let link = Proxy::start(server.port());
+    let link = Proxy::with_latency(server.port(), ms(300));
     let locks = connect_through(&server, &link).await;
-    link.set(Direction::Replies, Fault::Delay(ms(600)));
 
     let computed = locks.single_flight("large", &CACHE, async || Ok::<_, Failed>(String::new()));
     assert_eq!(computed.await.expect("it computes alone"), "");
