@@ -84,7 +84,7 @@ impl Settings {
     /// How long the lease outlasts `max_hold`, so that a body that is cut off there still has a lock
     /// to delay.
     pub(crate) fn time_after_max_hold(&self) -> Duration {
-        let has_delay = self.renew && !self.runs_to_end() && self.policy().delays;
+        let has_delay = !self.runs_to_end() && self.policy().delays;
         if has_delay { LOCK_DELAY } else { Duration::ZERO }
     }
 }

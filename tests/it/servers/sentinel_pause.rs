@@ -4,13 +4,14 @@
 use std::{fmt::Debug, sync::atomic::Ordering::SeqCst};
 
 use cache_lock::{BackendErrorKind, LockError, LockManager};
-use test_support::RedisServer;
+use test_support::{Direction, Fault, Proxy, RedisServer};
 use tokio::time::{Instant, sleep};
 
 use super::sentinel_reports::{Sentinel, connect};
 use crate::common::{
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, release},
+    timing::ATTEMPT,
     waiters::{acquiring, wait_until_listed},
 };
 
@@ -20,6 +21,7 @@ simulated! {
         renewals_and_releases_go_on,
         granted_lock_is_not_claimed,
         lock_is_not_passed,
+        cancelled_request_is_taken_back_on_the_new_primary,
         lock_is_released_when_its_refused_pass_is_given_up,
         shutdown_releases_in_the_pause,
         waiting_set_or_share_reports_the_pause_and_leaves_nothing,
@@ -131,6 +133,41 @@ async fn granted_lock_is_not_claimed() {
     service.switch().await;
     let _guard = waiting.await.expect("no panic").expect("it is free");
     assert_eq!(service.new.cli(&["EXISTS", "room"]), "1");
+}
+
+async fn cancelled_request_is_taken_back_on_the_new_primary() {
+    let service = Service::start();
+    let link = Proxy::start(service.old.port());
+    for sentinel in &service.sentinels {
+        sentinel.primary.store(link.port(), SeqCst);
+    }
+    let locks = service.manager().await;
+    release(locks.acquire("room", &ONCE).await.expect("it is free")).await;
+
+    link.set(Direction::Replies, Fault::Hold);
+    let failover = async {
+        sleep(ms(10)).await;
+        service.new.cli(&["SET", "room", &service.old.cli(&["GET", "room"]), "PX", "3600000"]);
+        let primary = format!("master main 127.0.0.1 {}", link.port());
+        service.publishers[0].cli(&["PUBLISH", BEGUN, &primary]);
+        sleep(ms(10)).await;
+    };
+    tokio::select! {
+        biased;
+        acquired = locks.acquire("room", &PATIENT) => panic!("{acquired:?}"),
+        () = failover => {}
+    }
+
+    // The request is taken back once its reply is overdue.
+    sleep(ATTEMPT + ms(100)).await;
+    link.pass();
+    sleep(ms(100)).await;
+    assert_eq!(service.old.cli(&["EXISTS", "room"]), "0");
+    assert_eq!(service.new.cli(&["EXISTS", "room"]), "1");
+
+    service.switch().await;
+    sleep(ms(300)).await;
+    assert_eq!(service.new.cli(&["EXISTS", "room"]), "0");
 }
 
 /// The waiter wants another lease length, so it needs a pass in place of a hand-over.

@@ -4,7 +4,7 @@ use std::{ops::Range, pin::pin, time::Duration};
 
 use cache_lock::{LockGuard, LockManager, SingleFlight, single_flight::Recorded};
 use futures_util::future::{join_all, select};
-use test_support::{Direction, Fault, Proxy, RedisServer, Verdict};
+use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, simulation};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -13,6 +13,7 @@ use tokio::{
 use crate::common::{
     simulated::{ms, simulated},
     store::{PATIENT, release},
+    timing::pttl_of,
 };
 
 simulated! {
@@ -23,9 +24,11 @@ simulated! {
         cancelled_reads_delay_no_renewal,
         readers_on_a_slow_link_cost_no_lease,
         default_lease_survives_a_sudden_fall_of_the_bandwidth,
+        first_renewal_behind_values_needs_no_second_request,
         burst_of_large_reads_leaves_few_replies_on_the_server,
         lagging_replica_repeats_no_work,
         known_size_takes_one_round_trip,
+        miss_waits_only_for_its_round_trips,
         many_small_values_take_few_round_trips,
         repeated_burst_takes_one_round_trip,
         hits_of_mixed_sizes_take_one_request,
@@ -194,6 +197,23 @@ async fn default_lease_survives_a_sudden_fall_of_the_bandwidth() {
     }
 }
 
+/// Without its text, the server would first reply that it does not know the script.
+async fn first_renewal_behind_values_needs_no_second_request() {
+    let server = RedisServer::start();
+    let link = Proxy::start(server.port());
+    let locks = connect(&server, link.port()).await;
+    for_each(0..20, |page| write(locks.clone(), page, 60_000)).await;
+    read_repeatedly(&locks, 0..20, 60_000, 1).await;
+
+    let _guard = locks.acquire("room", &PATIENT.expire(ms(3000))).await.expect("it is free");
+    sleep(ms(800)).await;
+    link.set(Direction::Replies, Fault::Hold);
+    let reads = timeout(ms(500), read_repeatedly(&locks, 0..20, 60_000, 1));
+    reads.await.expect_err("the replies are held");
+
+    assert!(pttl_of(&server, "room") > ms(2500));
+}
+
 /// The server keeps each reply until it has been sent.
 async fn burst_of_large_reads_leaves_few_replies_on_the_server() {
     let server = RedisServer::start();
@@ -248,6 +268,17 @@ async fn known_size_takes_one_round_trip() {
     }
 }
 
+async fn miss_waits_only_for_its_round_trips() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
+    let locks = connect(&server, link.port()).await;
+    write(locks.clone(), 0, 10).await;
+
+    let started = Instant::now();
+    write(locks, 1, 10).await;
+    assert_eq!(started.elapsed(), 5 * (ROUND_TRIP + simulation::ROUND_TRIP));
+}
+
 async fn many_small_values_take_few_round_trips() {
     let server = RedisServer::start();
     let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
@@ -260,12 +291,12 @@ async fn many_small_values_take_few_round_trips() {
 }
 
 async fn repeated_burst_takes_one_round_trip() {
-    for (size, callers) in [(30_000, 16), (5000, 100)] {
+    for (size, callers, earlier) in [(30_000, 16, 2), (5000, 100, 2), (20_000, 100, 5)] {
         let server = RedisServer::start();
         let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
         let locks = connect(&server, link.port()).await;
         for_each(0..callers, |page| write(locks.clone(), page, size)).await;
-        read_repeatedly(&locks, 0..callers, size, 2).await;
+        read_repeatedly(&locks, 0..callers, size, earlier).await;
 
         let hits = read_repeatedly(&locks, 0..callers, size, 1);
         assert_eq!(round_trips(hits).await, 1, "{callers} of {size} bytes");

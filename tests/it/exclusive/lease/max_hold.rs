@@ -14,7 +14,7 @@ use std::{
 use cache_lock::{LockGuard, LockManager, LockOptions, LostReason, OnLost};
 use futures_util::FutureExt as _;
 use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, advance, sleep, timeout};
 
 use crate::common::{
     leases::{EXPIRE, RENEWED, extensions},
@@ -34,6 +34,7 @@ simulated! {
         lease_without_renewal_has_no_delay,
         bound_of_one_lease_is_one_lease;
     alone:
+        lease_that_expires_in_a_freeze_has_not_reached_its_bound,
         record_ends_at_bound,
         slow_renewal_does_not_pass_bound;
 }
@@ -139,11 +140,9 @@ async fn drop_just_before_the_bound_has_the_whole_delay(store: TestStore) {
 async fn lease_without_renewal_has_no_delay(store: TestStore) {
     let locks = warm_manager(&store).await;
 
-    let body = async |lock: &LockGuard| {
-        lock.extend(ms(1990)).await.expect("it is within `max_hold`");
-        pending::<()>().await
-    };
-    locks.run("job", &BOUNDED.renew(false), body).await.expect_err("it hangs");
+    let options = PATIENT.expire(SECOND).renew(false);
+    let error = locks.run("job", &options, async |_| pending::<()>().await).await;
+    assert_eq!(loss(&error.expect_err("it hangs")), Some(LostReason::Expired));
 
     assert_free_after(&locks, Duration::ZERO).await;
 }
@@ -159,6 +158,14 @@ async fn bound_of_one_lease_is_one_lease(store: TestStore) {
     assert_eq!(start.elapsed(), validity(expire));
 
     assert_eq!(store.server().map(extensions), before);
+}
+
+async fn lease_that_expires_in_a_freeze_has_not_reached_its_bound() {
+    let locks = LockManager::in_memory();
+    let guard = locks.acquire("job", &BOUNDED).await.expect("it is free");
+
+    advance(5 * SECOND).await;
+    assert_eq!(guard.lost().await, LostReason::Expired);
 }
 
 /// The record on the server outlasts `max_hold` by at most the latency of the request that extended
