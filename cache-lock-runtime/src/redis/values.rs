@@ -143,15 +143,11 @@ impl RedisStore {
         read: Read<'_>,
         give_up: Instant,
     ) -> Result<(Value, Value), BackendError> {
-        let has_replied = AtomicBool::new(false);
-        let send = async |call| match self.call(&name.key, call, give_up).await {
-            // A further request gets only the remaining time, so it does not show that the server is down.
-            Err(error)
-                if error.kind() == BackendErrorKind::Timeout && has_replied.load(Relaxed) =>
-            {
-                Err(BackendError::overloaded())
-            }
-            reply => reply.inspect(|_| has_replied.store(true, Relaxed)),
+        // With only the rest of the time, a further request would time out on a healthy server.
+        let started = Instant::now();
+        let send = |mut call: Call| {
+            call.timed_from = Some(started);
+            self.call(&name.key, call, give_up)
         };
         let with_time = async |call| match read {
             Read::Unlocked { wants_time: false } => Ok((send(call).await?, NO_EXPIRY)),

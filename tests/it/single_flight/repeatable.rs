@@ -375,20 +375,18 @@ async fn burst_is_no_outage() {
     assert_eq!(work.begun(), 200);
 }
 
-/// A large value takes a second request, which gets only the rest of the read's time.
+/// A large value takes a second request, and the two take longer than one attempt.
 async fn late_second_request_is_no_outage() {
     let server = RedisServer::start();
     let writer = LockManager::connect(&server.url()).await.expect("it runs");
     let large = async || Ok::<_, Failed>("x".repeat(100_000));
     writer.single_flight("large", &CACHE, large).await.expect("it computes");
-    assert_eq!(value(&writer, "small", CACHE, 1).await, Some(1));
 
     let link = Proxy::with_latency(server.port(), ms(300));
     let locks = connect_through(&server, &link).await;
 
-    let computed = locks.single_flight("large", &CACHE, async || Ok::<_, Failed>(String::new()));
-    assert_eq!(computed.await.expect("it computes alone"), "");
-    assert_eq!(value(&locks, "small", CACHE, 2).await, Some(1));
+    let read = locks.single_flight("large", &CACHE, async || Ok::<_, Failed>(String::new()));
+    assert_eq!(read.await.expect("it is recorded").len(), 100_000);
 }
 
 async fn flight_computes_during_and_after_a_drain() {

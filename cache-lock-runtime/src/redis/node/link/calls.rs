@@ -117,7 +117,8 @@ impl Link {
         priority: Priority,
         give_up: Instant,
     ) -> Submitted {
-        let timeout = (give_up - Instant::now()).min(self.server.settings.attempt);
+        let start = call.timed_from.unwrap_or_else(Instant::now);
+        let timeout = (give_up - start).min(self.server.settings.attempt);
         self.submit_call(call.clone(), priority, timeout)
     }
 
