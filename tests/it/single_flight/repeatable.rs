@@ -333,7 +333,7 @@ async fn lone_caller_does_not_watch_a_slow_holder() {
     assert_eq!(locks.single_flight("room", &CACHE, requests).await.ok(), Some(0));
 }
 
-/// The views ask for four times what the link carries, and a client waits for 1.5 s.
+/// The views need four times what the link carries, and a client waits for 1.5 s.
 async fn views_are_served_in_a_lasting_overload() {
     let server = RedisServer::start();
     let view = async |locks: &LockManager, page: u64| {

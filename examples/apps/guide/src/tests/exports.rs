@@ -38,7 +38,7 @@ mod checks {
 
     use super::*;
 
-    /// Twelve clients ask two processes, and none reads its response yet.
+    /// Twelve clients call two processes, and none reads its response yet.
     async fn burst(processes: &[LockManager; 2]) -> Vec<Body> {
         let exports = (0..12).map(|client| export(State(processes[client % 2].clone())));
         join_all(exports).await.into_iter().flatten().collect()
