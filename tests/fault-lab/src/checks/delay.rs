@@ -52,11 +52,12 @@ pub(super) fn delayed_until(history: &History, section: &Section) -> Option<u64>
     // The delay begins before the body's drop reports the end, and the process may be stopped
     // between the two. So only the beginning is a safe bound. Most bodies are dropped within 20 ms.
     // The server holds the delay, and its clock may run up to 1% fast.
-    let end = section.begin + LOCK_DELAY - LOCK_DELAY / 100;
+    let on_server = |delay| section.begin + delay - delay / 100;
+    let end = on_server(LOCK_DELAY);
     if must_be_renewed(history, section, section.begin, end) {
         return Some(end);
     }
 
     // The delay ends with a lease that is not renewed.
-    Some(end.min(section.valid_until))
+    Some(end.min(on_server(section.valid_until.saturating_sub(section.begin))))
 }

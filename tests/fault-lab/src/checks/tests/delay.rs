@@ -31,8 +31,8 @@ fn fault_excuses_only_the_part_of_a_delay_that_needs_a_renewal() {
         let faults = vec![Span { fault: Fault::Spin, from: millis(200), until: millis(300) }];
         History { faults, ..after_drop(next_begins) }
     };
-    assert_eq!(rules(&with_fault(699)), [Rule::DelayedLockTaken]);
-    assert_eq!(rules(&with_fault(700)), []);
+    assert_eq!(rules(&with_fault(693)), [Rule::DelayedLockTaken]);
+    assert_eq!(rules(&with_fault(694)), []);
 
     let with_data_loss = History { losses: vec![loss(200, 300)], ..with_fault(250) };
     assert_eq!(rules(&with_data_loss), []);
