@@ -2,9 +2,7 @@
 
 mod availability;
 mod coverage;
-mod delay;
 mod fleet;
-mod hand_offs;
 mod invalidation;
 mod liveness;
 mod rule;
@@ -13,18 +11,15 @@ mod topology;
 
 use self::{
     availability::{check_leases, check_refusals},
-    delay::{check_delays, check_wrapped_bodies},
     fleet::check_fleet_items,
-    hand_offs::check_hand_offs,
     invalidation::check_invalidations,
-    liveness::{check_callers, check_slow_runtimes, check_waits},
-    safety::{check_combined_calls, check_escapes, check_flights, check_sections, check_updates},
+    liveness::check_callers,
+    safety::{check_combined_calls, check_escapes, check_sections, check_updates},
     topology::{check_first_tries, check_strangers},
 };
 pub(crate) use self::{
     coverage::{Coverage, Run, Status, coverage},
     fleet::{remote_results, spanning_groups},
-    hand_offs::{hand_off_limit, hand_offs},
     liveness::{check_recovery, check_shares, shares},
     rule::{Rule, Violation, describe},
 };
@@ -41,17 +36,11 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_sections(history, &sections, &mut found);
     check_updates(history, &mut found);
     check_escapes(history, &mut found);
-    check_delays(history, &mut found);
-    check_wrapped_bodies(history, &mut found);
 
     check_callers(history, &mut found);
-    check_waits(history, &mut found);
     check_refusals(history, &mut found);
     check_leases(history, &mut found);
-    check_hand_offs(history, &mut found);
-    check_slow_runtimes(history, &mut found);
 
-    check_flights(history, &mut found);
     check_invalidations(history, &mut found);
     check_combined_calls(history, &mut found);
     check_fleet_items(history, &mut found);

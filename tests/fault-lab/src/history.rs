@@ -1,9 +1,6 @@
 //! The history of a run, as the judge recorded it.
 
-use std::{
-    collections::{HashMap, HashSet},
-    ops::Deref,
-};
+use std::{collections::HashMap, ops::Deref};
 
 use serde::Serialize;
 
@@ -15,9 +12,7 @@ use crate::{
 };
 
 /// The effects of a fault, such as the lease of a killed process, end within this time.
-pub(crate) const AFTERMATH: u64 = millis(2_000);
-/// How long a lock stays held after its body was cut off.
-pub(crate) const LOCK_DELAY: u64 = millis(1_000);
+const AFTERMATH: u64 = millis(2_000);
 
 /// Times are nanoseconds of CLOCK_MONOTONIC.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -33,11 +28,7 @@ pub(crate) struct History {
     #[serde(skip)]
     pub(crate) landed: Vec<Landed>,
     #[serde(skip)]
-    pub(crate) computed: HashSet<Value>,
-    #[serde(skip)]
     pub(crate) invalidations: Vec<crate::wire::Invalidation>,
-    /// Workers of another commit take part, which may ignore an invalidation.
-    pub(crate) is_mixed: bool,
     pub(crate) escapes: Vec<Escape>,
     pub(crate) abandoned: Vec<Abandoned>,
     #[serde(skip)]
@@ -93,10 +84,6 @@ pub(crate) struct Section {
     pub(crate) begun: Begun,
     pub(crate) end: Option<u64>,
     pub(crate) lost: bool,
-    /// Its body was cut off, so its lock has to stay held for the lock delay.
-    pub(crate) is_delayed: bool,
-    /// Whether its body has finished, if it ran in `finish_bodies` and kept its lease.
-    pub(crate) has_finished: Option<bool>,
     /// No more reports about this section will arrive.
     pub(crate) closed: bool,
 }
@@ -119,17 +106,6 @@ impl Section {
     /// relies on the lock until its validity ends.
     pub(crate) fn relies_until(&self) -> u64 {
         self.end.unwrap_or(u64::MAX).min(self.valid_until)
-    }
-
-    /// When the lock is free for others, not counting the latency of a request.
-    pub(crate) fn gone_by(&self) -> u64 {
-        self.released().unwrap_or(self.valid_until)
-    }
-
-    /// When its process has released the lock at the latest, unless it has lost the lock or died.
-    pub(crate) fn released(&self) -> Option<u64> {
-        let delay = if self.is_delayed { LOCK_DELAY } else { 0 };
-        self.end.filter(|_| !self.lost).map(|end| end + delay)
     }
 }
 
@@ -173,7 +149,7 @@ pub(crate) struct Span {
 
 impl Span {
     /// Whether the fault or its aftermath lies in this time.
-    pub(crate) fn disturbs(&self, from: u64, until: u64) -> bool {
+    fn disturbs(&self, from: u64, until: u64) -> bool {
         self.from < until && from < self.until + AFTERMATH
     }
 }

@@ -14,9 +14,8 @@ use std::{
 use crate::{
     clock,
     history::{History, Landed, Refused, Section},
-    key::Group,
     registers::{Registers, Update},
-    wire::{self, Begun, Order, Report, Value},
+    wire::{self, Begun, Order, Report},
 };
 
 /// Collects the state of a run in progress.
@@ -232,12 +231,6 @@ impl Shared {
 impl Reader {
     fn open_section(&mut self, section: u64, begun: Begun, history: &mut History) {
         let Self { process, incarnation, .. } = *self;
-        if begun.key.group == Group::Flight {
-            let value =
-                Value { key: begun.key, process, incarnation, section, computed: 0, ttl: 0 };
-            history.computed.insert(value);
-        }
-
         self.open.insert(section, history.sections.len());
         history.sections.push(Section {
             process,
@@ -245,8 +238,6 @@ impl Reader {
             begun,
             end: None,
             lost: false,
-            is_delayed: false,
-            has_finished: None,
             closed: false,
         });
     }
@@ -282,15 +273,13 @@ impl Reader {
                 history.lost_updates.extend(lost);
                 Some(Order::Written { section })
             }
-            Report::End { section, at, valid_until, lost, is_delayed, has_finished } => {
+            Report::End { section, at, valid_until, lost } => {
                 let index = self.open.remove(&section)?;
                 let open = &mut history.sections[index];
 
                 open.claim(valid_until);
                 open.end = Some(at);
                 open.lost = lost;
-                open.is_delayed = is_delayed;
-                open.has_finished = has_finished;
                 open.closed = true;
                 None
             }

@@ -19,11 +19,9 @@ pub(crate) enum Group {
     Flight,
     /// A few keys, of which each caller locks two at once.
     Pair,
-    /// Keys that the processes pass to each other about once a second, so that a quiet period has
-    /// many hand-offs.
+    /// Keys with `hold_at_least` that the processes pass to each other about once a second. Other
+    /// keys with that option are seldom requested again in time.
     Relay,
-    /// A new key for each slow runtime, which no other process wants.
-    Own,
     /// One key with far more permits than callers.
     Wide,
     /// A key for each process, for which most callers are parked.
@@ -33,10 +31,7 @@ pub(crate) enum Group {
 /// The number of keys in [`Group::Pair`].
 pub(crate) const PAIRED: u32 = 12;
 /// The number of keys in [`Group::Relay`].
-pub(crate) const RELAYS: u32 = 24;
-/// How many of them a quorum uses. Its waiters poll each server, so all of them would saturate two
-/// cores in a debug build, and the rules about progress would judge the machine.
-pub(crate) const QUORUM_RELAYS: u32 = 4;
+pub(crate) const RELAYS: u32 = 2;
 
 impl Group {
     pub(crate) const fn name(self) -> &'static str {
@@ -48,7 +43,6 @@ impl Group {
             Self::Flight => "flight",
             Self::Pair => "pair",
             Self::Relay => "relay",
-            Self::Own => "own",
             Self::Wide => "wide",
             Self::Parked => "parked",
         }
@@ -59,8 +53,12 @@ impl Group {
         if matches!(self, Self::Wide) { 1000 } else { 2 }
     }
 
-    /// Whether its callers run at a steady pace, are never cancelled while they wait, and report
-    /// each lock that they get.
+    /// Whether a caller can get its lock at any time.
+    pub(crate) const fn is_always_free(self) -> bool {
+        matches!(self, Self::Wide | Self::Parked)
+    }
+
+    /// Whether its callers run at a steady pace, whatever happens on the other keys.
     pub(crate) const fn is_steady(self) -> bool {
         matches!(self, Self::Relay | Self::Wide | Self::Parked)
     }

@@ -20,7 +20,6 @@ use crate::{
     history::{History, Loss, Span},
     judge::Judge,
     jumping_clock::JumpingClock,
-    key::{Group, Key},
     schedule::{Fault, Kind, Planned, Schedule, TAIL},
     store::{Backend, StoreEntry},
     wire::{Assignment, Order},
@@ -76,11 +75,7 @@ pub(crate) fn run(
     let dir = TempDir::new("fault-lab");
     let mut lab = Lab::start(schedule, store, other, &dir.join("judge"));
     let early = lab.execute();
-    let history = History {
-        is_quorum: store.is_quorum(),
-        is_mixed: schedule.beside.is_some(),
-        ..lab.end(early)
-    };
+    let history = History { is_quorum: store.is_quorum(), ..lab.end(early) };
 
     let mut violations = checks::check(&history);
     if !early {
@@ -239,7 +234,6 @@ impl<'a> Lab<'a> {
         if let Fault::Kill { process }
         | Fault::Stop { process }
         | Fault::Block { process }
-        | Fault::Slow { process, .. }
         | Fault::ProcessClock { process, .. } = &mut planned.fault
         {
             *process %= self.crew.len() as u16;
@@ -258,11 +252,6 @@ impl<'a> Lab<'a> {
             Fault::Stop { process } => self.member(process).signal("STOP"),
             Fault::Block { process } => {
                 self.judge.send_order(Some(process), &Order::Block { millis: planned.lasts });
-            }
-            Fault::Slow { process, millis: delay } => {
-                let key = Key { group: Group::Own, number: index as u32 };
-                let until = from + millis(planned.lasts);
-                self.judge.send_order(Some(process), &Order::Slow { millis: delay, until, key });
             }
             Fault::Spin => drop(self.spinners.insert(index, Spinners::start())),
             Fault::ProcessClock { process, millis } => {

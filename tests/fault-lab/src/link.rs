@@ -35,8 +35,6 @@ pub(crate) struct Running {
     id: u64,
     valid_until: u64,
     lost: bool,
-    is_delayed: bool,
-    pub(crate) has_finished: Option<bool>,
 }
 
 /// What a section has read.
@@ -111,14 +109,7 @@ impl Link {
         let valid_until = begun.valid_until;
         let response = self.request(id, &Report::Begin { section: id, begun });
 
-        let running = Running {
-            link: Arc::clone(self),
-            id,
-            valid_until,
-            lost: false,
-            is_delayed: false,
-            has_finished: None,
-        };
+        let running = Running { link: Arc::clone(self), id, valid_until, lost: false };
         (running, response)
     }
 }
@@ -157,23 +148,12 @@ impl Running {
     pub(crate) fn lost(&mut self) {
         self.lost = true;
     }
-
-    pub(crate) fn delayed(&mut self) {
-        self.is_delayed = true;
-    }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         self.link.waiting().remove(&self.id);
-        let Self { id: section, valid_until, lost, is_delayed, has_finished, .. } = *self;
-        self.link.send(&Report::End {
-            section,
-            at: clock::now(),
-            valid_until,
-            lost,
-            is_delayed,
-            has_finished,
-        });
+        let Self { id: section, valid_until, lost, .. } = *self;
+        self.link.send(&Report::End { section, at: clock::now(), valid_until, lost });
     }
 }

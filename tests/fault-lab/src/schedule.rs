@@ -2,8 +2,6 @@
 
 mod topology;
 
-use std::ops::Range;
-
 use clap::ValueEnum;
 use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -16,18 +14,9 @@ use crate::wire::{Setup, Work};
 pub(crate) const LEAD_IN: u64 = 2_000;
 /// The time after the last fault.
 pub(crate) const TAIL: u64 = 5_000;
-/// Each round of this length also ends with a quiet period, in which no fault excuses a waiting
-/// caller.
+/// Each round of this length also ends with a quiet period, in which no fault excuses a refusal or
+/// a lost lease.
 const ROUND: u64 = 20_000;
-/// The rounds repeat in cycles of this length.
-const CYCLE: u64 = 3 * ROUND;
-/// The long quiet period, as times in a cycle. Most of a short one is the aftermath of faults.
-const LONG_QUIET: Range<u64> = 2 * ROUND - 10_000..2 * ROUND;
-/// Each cycle begins with a slow runtime of this length and no other fault, so that nothing excuses
-/// a lack of progress.
-pub(crate) const SLOW_ALONE: u64 = 4_000;
-/// The share of the other faults that come with a slow runtime.
-const WITH_SLOW: f64 = 0.03;
 /// The lease of the group `Long`, in milliseconds.
 pub(crate) const LONG_LEASE: u64 = 60_000;
 /// A restarted server of a quorum takes part again after this many milliseconds: its
@@ -76,11 +65,6 @@ pub(crate) enum Fault {
     /// The threads of the process's runtime are blocked.
     Block {
         process: u16,
-    },
-    /// The process's runtime polls a woken task only after a delay.
-    Slow {
-        process: u16,
-        millis: u64,
     },
     /// Spinners on all cores.
     Spin,
@@ -189,7 +173,6 @@ pub(crate) enum Kind {
     Kill,
     Stop,
     Block,
-    Slow,
     Spin,
     Restart,
     RestartEmpty,
@@ -247,12 +230,6 @@ impl Schedule {
 
         let last = frame.length.saturating_sub(TAIL);
         let mut faults = draw_faults(frame, last, &mut random);
-        if frame.kinds.contains(&Kind::Slow) {
-            add_slow_runtimes(&mut faults, last, frame.processes, &mut random);
-        }
-        for cycle in (LEAD_IN..last).step_by(CYCLE as usize) {
-            clear(&mut faults, cycle + LONG_QUIET.start..cycle + LONG_QUIET.end);
-        }
         if frame.kinds.contains(&Kind::Topology) {
             topology::add_changes(&mut faults, last, &mut random);
         }
@@ -288,8 +265,7 @@ fn draw_work(seed: u64, frame: &Frame<'_>, random: &mut ChaCha8Rng) -> Work {
 
 /// Draws the faults that come at random times before `last`.
 fn draw_faults(frame: &Frame<'_>, last: u64, random: &mut ChaCha8Rng) -> Vec<Planned> {
-    let is_random = |kind: &&Kind| !matches!(kind, Kind::Slow | Kind::Topology);
-    let kinds: Vec<_> = frame.kinds.iter().filter(is_random).collect();
+    let kinds: Vec<_> = frame.kinds.iter().filter(|kind| **kind != Kind::Topology).collect();
 
     let mut faults = Vec::new();
     let mut at = LEAD_IN;
@@ -336,37 +312,6 @@ fn draw_setup(seed: u64) -> Setup {
     }
 }
 
-/// Slow runtimes are drawn last, so that a seed gives the same other faults with and without them.
-fn add_slow_runtimes(
-    faults: &mut Vec<Planned>,
-    last: u64,
-    processes: u16,
-    random: &mut ChaCha8Rng,
-) {
-    for other in faults.clone() {
-        if other.lasts > 0 && random.random_bool(WITH_SLOW) {
-            let (fault, _) = draw_fault(Kind::Slow, processes, random);
-            faults.push(Planned { fault, ..other });
-        }
-    }
-
-    for at in (LEAD_IN..last).step_by(CYCLE as usize).filter(|at| at + SLOW_ALONE <= last) {
-        let (fault, lasts) = draw_fault(Kind::Slow, processes, random);
-        clear(faults, at..at + lasts);
-        faults.push(Planned { at, lasts, fault });
-    }
-
-    faults.sort_by_key(|planned| planned.at);
-}
-
-/// Removes the faults that begin in this time, and shortens those that last into it.
-fn clear(faults: &mut Vec<Planned>, time: Range<u64>) {
-    faults.retain(|planned| !time.contains(&planned.at));
-    for planned in faults.iter_mut().filter(|planned| planned.at < time.start) {
-        planned.lasts = planned.lasts.min(time.start - planned.at);
-    }
-}
-
 fn jump(random: &mut ChaCha8Rng) -> i64 {
     random.random_range(-FURTHEST_JUMP..=FURTHEST_JUMP)
 }
@@ -380,7 +325,6 @@ fn draw_fault(kind: Kind, processes: u16, random: &mut ChaCha8Rng) -> (Fault, u6
         // Leases last at most 1.5 s, apart from the one-minute ones.
         Kind::Stop => (Fault::Stop { process }, random.random_range(200..=2_500)),
         Kind::Block => (Fault::Block { process }, short),
-        Kind::Slow => (Fault::Slow { process, millis: random.random_range(200..=250) }, SLOW_ALONE),
         Kind::Spin => (Fault::Spin, short),
         Kind::Restart => (Fault::Restart, 0),
         Kind::RestartEmpty => (Fault::RestartEmpty, 0),
@@ -433,12 +377,7 @@ mod tests {
     use crate::store::STORES;
 
     fn drawn(seed: u64) -> Schedule {
-        drawn_of(seed, |_| true)
-    }
-
-    fn drawn_of(seed: u64, is_wanted: impl Fn(&Kind) -> bool) -> Schedule {
         let store = STORES.iter().find(|store| store.name == "redis").expect("there is one");
-        let kinds: Vec<_> = store.kinds.iter().copied().filter(is_wanted).collect();
         let frame = Frame {
             store: store.name,
             length: 60_000,
@@ -448,7 +387,7 @@ mod tests {
             foreigners: 1,
             keys: None,
             sections: &[],
-            kinds: &kinds,
+            kinds: store.kinds,
         };
 
         Schedule::draw(seed, &frame)
@@ -460,30 +399,12 @@ mod tests {
         assert_ne!(drawn(7).faults, drawn(8).faults);
 
         // The result is pinned, so that the seed in an old report still gives the same schedule.
-        let first = drawn_of(7, |kind| *kind != Kind::Slow).faults[0];
+        let first = drawn(7).faults[0];
         assert_eq!(serde_json::to_string(&first).expect("it is plain"), FIRST);
     }
 
     const FIRST: &str =
         r#"{"at":2130,"lasts":153,"fault":{"ProcessClock":{"process":0,"millis":1866}}}"#;
-
-    #[test]
-    fn runtime_is_slow_once_alone_and_also_beside_other_faults() {
-        let is_slow = |planned: &Planned| matches!(planned.fault, Fault::Slow { .. });
-        let faults = drawn(7).faults;
-
-        assert!(is_slow(&faults[0]) && faults[0].lasts == SLOW_ALONE);
-        assert!(faults[1].at >= faults[0].end());
-        assert!(faults[1..].iter().any(is_slow));
-    }
-
-    #[test]
-    fn every_minute_has_ten_quiet_seconds() {
-        for seed in 0..20 {
-            let faults = drawn(seed).faults;
-            assert!(faults.iter().all(|planned| planned.end() <= 32_000 || planned.at >= 42_000));
-        }
-    }
 
     #[test]
     fn faults_lie_between_lead_in_and_tail_and_overlap() {

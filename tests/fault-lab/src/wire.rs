@@ -130,10 +130,6 @@ pub(crate) enum Report {
         at: u64,
         valid_until: u64,
         lost: bool,
-        /// The section was cut off, and has a lock delay.
-        is_delayed: bool,
-        /// Whether its body has finished, if it ran in `finish_bodies`.
-        has_finished: Option<bool>,
     },
     /// A call that did not acquire the lock.
     Refused {
@@ -371,7 +367,8 @@ pub(crate) struct Invalidation {
     pub(crate) returned: u64,
 }
 
-/// The value of a single flight, which identifies its computation.
+/// The value of a single flight, which identifies its computation. In a mixed fleet, each version
+/// reads the values that the other has recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Value {
     pub(crate) key: Key,
@@ -398,12 +395,6 @@ pub(crate) enum Order {
     /// Block the threads of the runtime.
     Block {
         millis: u64,
-    },
-    /// Poll woken tasks only after `millis`, and have several callers lock `key`.
-    Slow {
-        millis: u64,
-        until: u64,
-        key: Key,
     },
     /// The topology is about to change: prepare the idle managers.
     Idle {

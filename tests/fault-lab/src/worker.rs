@@ -9,7 +9,6 @@ mod idle;
 mod parked;
 mod plan;
 mod section;
-mod slow;
 mod ticket;
 
 use std::{io, sync::Arc, time::Duration};
@@ -25,19 +24,15 @@ use self::{
     caller::{Role, Stage},
     idle::IdlePeriods,
     section::Caller,
-    slow::Tasks,
 };
 use crate::{
     clock::{self, nanos},
-    key::{Key, QUORUM_RELAYS, RELAYS},
+    key::RELAYS,
     link::Link,
     store::{self, Managers},
     wire::{Assignment, Order, Report, Stats},
 };
 
-/// The number of callers on the key of a slow runtime. One of them is always waiting, so each has
-/// only a short turn.
-const CROWD: usize = 8;
 /// A process reports any scheduling delay longer than this.
 const LAG: Duration = Duration::from_millis(20);
 const LAG_LOOK: Duration = Duration::from_millis(10);
@@ -49,29 +44,21 @@ const CLEAN: Duration = Duration::from_secs(20);
 struct Orders {
     stage: watch::Sender<Stage>,
     stages: watch::Receiver<Stage>,
-    /// The key of each slow runtime, and the time until which it is slow.
-    own_keys: mpsc::UnboundedReceiver<(Key, u64)>,
     idle_orders: mpsc::UnboundedReceiver<Order>,
 }
 
 pub(crate) fn work(assignment: Assignment) -> io::Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let tasks = Tasks::on(runtime.handle().clone());
 
-    let (link, orders) = open_link(&assignment, runtime.handle().clone(), tasks.clone())?;
-    runtime.block_on(run(assignment, link, tasks, orders))
+    let (link, orders) = open_link(&assignment, runtime.handle().clone())?;
+    runtime.block_on(run(assignment, link, orders))
 }
 
-fn open_link(
-    assignment: &Assignment,
-    handle: Handle,
-    tasks: Tasks,
-) -> io::Result<(Arc<Link>, Orders)> {
+fn open_link(assignment: &Assignment, handle: Handle) -> io::Result<(Arc<Link>, Orders)> {
     let (stage, stages) = watch::channel(Stage::Working);
-    let (own_key, own_keys) = mpsc::unbounded_channel();
     let (idle_order, idle_orders) = mpsc::unbounded_channel();
-    let orders = Orders { stage: stage.clone(), stages, own_keys, idle_orders };
+    let orders = Orders { stage: stage.clone(), stages, idle_orders };
 
     let link = Link::open(assignment, move |order| match order {
         Order::Block { millis } => {
@@ -79,10 +66,6 @@ fn open_link(
             for _ in 0..2 {
                 handle.spawn(async move { std::thread::sleep(Duration::from_millis(millis)) });
             }
-        }
-        Order::Slow { millis, until, key } => {
-            tasks.slow_down(millis, until);
-            let _ = own_key.send((key, until));
         }
         Order::Idle { .. } | Order::Try { .. } => drop(idle_order.send(order)),
         Order::Finish => drop(stage.send(Stage::Finishing)),
@@ -92,27 +75,18 @@ fn open_link(
     Ok((link, orders))
 }
 
-async fn run(
-    assignment: Assignment,
-    link: Arc<Link>,
-    tasks: Tasks,
-    orders: Orders,
-) -> io::Result<()> {
-    let Orders { stage, mut stages, mut own_keys, idle_orders } = orders;
+async fn run(assignment: Assignment, link: Arc<Link>, orders: Orders) -> io::Result<()> {
+    let Orders { stage, mut stages, idle_orders } = orders;
     let managers = Arc::new(connect(&assignment).await?);
     let assignment = Arc::new(assignment);
     tokio::spawn(report_lags(Arc::clone(&link)));
 
-    let caller = |locks| Caller {
-        locks,
-        link: Arc::clone(&link),
-        assignment: Arc::clone(&assignment),
-        tasks: tasks.clone(),
-    };
+    let caller =
+        |locks| Caller { locks, link: Arc::clone(&link), assignment: Arc::clone(&assignment) };
     let mut callers = Vec::new();
     for (number, (locks, role)) in (0..).zip(roles(&assignment, &managers)) {
         let call = caller(locks).call(number, role, stages.clone());
-        callers.push(tasks.spawn(call));
+        callers.push(tokio::spawn(call));
     }
 
     let idle_periods = IdlePeriods {
@@ -122,17 +96,6 @@ async fn run(
         stage,
     };
     callers.push(tokio::spawn(idle_periods.follow(idle_orders)));
-
-    loop {
-        let (key, until) = tokio::select! {
-            Some(own) = own_keys.recv() => own,
-            _ = stages.wait_for(|stage| *stage > Stage::Working) => break,
-        };
-        for _ in 0..CROWD {
-            let call = caller(managers.of_caller(0)).lock_own(key, until);
-            callers.push(tasks.spawn(call));
-        }
-    }
 
     for caller in callers {
         caller.await.map_err(io::Error::other)?;
@@ -154,15 +117,13 @@ fn roles(assignment: &Assignment, managers: &Managers) -> Vec<(LockManager, Role
     let mut roles: Vec<_> =
         numbers.map(|number| (managers.of_caller(number), role(number))).collect();
 
-    let is_quorum = store::named(&assignment.store).is_some_and(store::StoreEntry::is_quorum);
-    let relays = if is_quorum { QUORUM_RELAYS } else { RELAYS };
     for locks in managers.all() {
-        roles.extend((0..relays).map(|key| (locks.clone(), Role::Relay(key))));
+        roles.extend((0..RELAYS).map(|key| (locks.clone(), Role::Relay(key))));
     }
 
     let mut add = |role, count| roles.extend((0..count).map(|_| (managers.of_caller(0), role)));
     add(Role::Parked, usize::from(assignment.work.setup.has_parked_waiters));
-    if !is_quorum {
+    if !store::named(&assignment.store).is_some_and(store::StoreEntry::is_quorum) {
         add(Role::Wide { waits: true }, 8);
         add(Role::Wide { waits: false }, 1);
     }

@@ -28,7 +28,7 @@ fn run_in_memory_is_clean_and_leaves_its_reports() {
     let status =
         |name: &str| &rules.iter().find(|rule| rule["rule"] == name).expect(name)["status"];
     assert_eq!(status("Overlap"), "Checked");
-    assert_eq!(status("SlowHandOvers"), "NotApplicable");
+    assert_eq!(status("TicketLeft"), "NotApplicable");
     // The schedule that it has written is the one of the report: it can be run again.
     let text = fs::read(dir.join("memory.schedule.json")).expect("it was written");
     let schedule: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
@@ -44,9 +44,8 @@ fn run_without_faults_reports_that_recovery_was_not_checked() {
             "hot": 1, "slow": 1, "many": 1, "long": 1, "flights": 1,
         },
     }));
-    assert!(stdout.contains("NOT CHECKED: throughput comes back (0 of 1 samples)"), "{stdout}");
-    let recovery =
-        json!({ "rule": "NoRecovery", "samples": 0, "needed": 1, "status": "NotChecked" });
+    assert!(stdout.contains("NOT CHECKED: throughput comes back"), "{stdout}");
+    let recovery = json!({ "rule": "NoRecovery", "samples": 0, "status": "NotChecked" });
     assert!(report["rules"].as_array().expect("it is a list").contains(&recovery), "{report}");
 }
 

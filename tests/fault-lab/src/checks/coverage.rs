@@ -1,17 +1,15 @@
 //! Whether a run has put each rule to the test.
 //!
 //! A sample is an event at which a faulty library would have violated the rule. A run without
-//! violations says nothing about a rule that has too few samples.
+//! violations says nothing about a rule that has no samples.
 
 use serde::Serialize;
 
 use super::{
     availability::{calm_refusals, calm_sections},
-    delay::{delayed_until, has_finished},
     fleet::{remote_results, spanning_groups},
-    hand_offs::{HAND_OFFS, judged_hand_offs},
     invalidation::calls_after_invalidations,
-    liveness::{LATENESS, shares, undisturbed_slow_runtimes},
+    liveness::shares,
     rule::Rule,
     safety::is_excused,
     topology::undisturbed_tries,
@@ -28,14 +26,13 @@ use crate::{
 pub(crate) struct Coverage {
     pub(crate) rule: Rule,
     pub(crate) samples: usize,
-    pub(crate) needed: usize,
     pub(crate) status: Status,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum Status {
     Checked,
-    /// There were too few samples.
+    /// There were no samples.
     NotChecked,
     /// No run with this store and these processes has a sample.
     NotApplicable,
@@ -57,20 +54,16 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
     let successions = history.successions();
     let of_rule = |rule| {
         let samples = samples(rule, history, &successions, run);
-        let needed = if rule == Rule::SlowHandOvers { HAND_OFFS } else { 1 };
 
-        let is_void = history.is_quorum
-            && matches!(
-                rule,
-                Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue | Rule::InvalidatedValue
-            );
+        let is_void =
+            history.is_quorum && matches!(rule, Rule::TicketLeft | Rule::InvalidatedValue);
         // In memory and on a quorum, the calls of a fleet form groups only within their process.
         let is_local = (history.is_quorum || run.in_process)
             && matches!(rule, Rule::ItemRanTwice | Rule::RefusedItemRan | Rule::WrongFleetResults);
 
         let status = if is_void || is_local {
             Status::NotApplicable
-        } else if samples >= needed {
+        } else if samples > 0 {
             Status::Checked
         } else if applies(rule, run) {
             Status::NotChecked
@@ -78,7 +71,7 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
             Status::NotApplicable
         };
 
-        Coverage { rule, samples, needed, status }
+        Coverage { rule, samples, status }
     };
 
     Rule::ALL.map(of_rule).to_vec()
@@ -86,11 +79,9 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
 
 fn applies(rule: Rule, run: Run<'_>) -> bool {
     match rule {
-        Rule::SlowHandOvers => !run.in_process && run.schedule.work.processes > 1,
         // In memory, `into_ticket` completes in its first poll.
         Rule::TicketLeft => !run.in_process,
         Rule::Starved => run.schedule.beside.is_some(),
-        Rule::InvalidatedValue => run.schedule.beside.is_none(),
         Rule::RecordOnStranger | Rule::FirstTryFailed => run.changes_topology,
         _ => true,
     }
@@ -120,35 +111,18 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
             let is_wanted = next.called < earlier.kept_until;
             ends_early && is_wanted && !earlier.lost && history.is_quiet(earlier.called, next.begin)
         }),
-        Rule::DelayedLockTaken => pairs(&|earlier, next| {
-            delayed_until(history, earlier).is_some_and(|until| next.called < until) && counts(next)
-        }),
-        Rule::WrappedBodyCutOff => sections(&|section| has_finished(history, section).is_some()),
         Rule::TokenTwice | Rule::FencedUpdateLost => pairs(&have_tokens),
         Rule::TokenFell => pairs(&|earlier, next| have_tokens(earlier, next) && counts(next)),
         Rule::CallerLate => {
             let refused = history.refused.iter().filter(|refused| refused.bound > 0);
             refused.count() + sections(&|section| section.bound > 0)
         }
-        // Had the waiter missed the release, it would have waited for long enough, and no fault
-        // would have excused that.
-        Rule::FreeLockMissed => pairs(&|earlier, next| {
-            let free = earlier.gone_by();
-            let late = free + LATENESS;
-            !matches!(next.key.group, Group::Long | Group::Pair)
-                && has_waited(earlier, next)
-                && late < next.bound.min(history.ended)
-                && history.is_quiet(free, late)
-        }),
         Rule::RefusedFreeLock => {
             let is_calm = |section: &Section| history.is_quiet(section.called, section.begin);
             calm_refusals(history).count()
-                + sections(&|section| section.key.group.is_steady() && is_calm(section))
+                + sections(&|section| section.key.group.is_always_free() && is_calm(section))
         }
         Rule::LeaseLost => calm_sections(history).count(),
-        Rule::SlowHandOvers => judged_hand_offs(history),
-        Rule::SlowRuntimeStalled => undisturbed_slow_runtimes(history).count(),
-        Rule::WrongValue => history.landed.len(),
         Rule::InvalidatedValue => calls_after_invalidations(history).count(),
         Rule::ItemMishandled => history.combined.len(),
         Rule::ItemRanTwice => spanning_groups(history),

@@ -50,5 +50,5 @@ fn is_judged(history: &History, landed: &Landed) -> bool {
     let may_be_unwritten =
         process == value.process && !history.is_quiet(value.computed, called + NEAR);
 
-    !history.is_mixed && !is_near_loss && !may_be_unwritten
+    !is_near_loss && !may_be_unwritten
 }

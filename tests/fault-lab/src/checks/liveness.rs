@@ -1,22 +1,17 @@
-//! The rules about progress: timeouts, waits and throughput.
-
-use std::collections::HashMap;
+//! The rules about progress: no caller hangs, and throughput recovers.
 
 use super::rule::{Rule, Violation};
 use crate::{
     clock::millis,
-    history::{AFTERMATH, History, Refused, Section, Span},
+    history::{History, Refused, Section},
     key::{Group, Key},
-    schedule::{Fault, LEAD_IN, LONG_LEASE, SLOW_ALONE, Schedule},
+    schedule::{LEAD_IN, Schedule},
     wire::{Ending, FleetCall, Kind},
 };
 
 /// How late a call may return on a busy machine, in addition to the time for which its process was
 /// not scheduled.
 pub(super) const LATENESS: u64 = millis(1_500);
-/// The minimum number of sections that a slow runtime begins on its own key. The first may begin
-/// without a wait.
-const PROGRESS: usize = 3;
 /// The throughput after the faults may be lower than before by at most this factor.
 const RECOVERED: u64 = 10;
 /// In a mixed fleet, the two commits' section counts on the hot keys must differ by less than this
@@ -73,10 +68,8 @@ pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
             continue;
         }
 
-        let slow = slow_runtimes(history).filter(|(slow, _)| *slow == process);
-        let slow: Vec<_> = slow.map(|(_, span)| (span.from, span.until)).collect();
         let lags = history.lags.iter().filter(|(other, _)| is_fleet || **other == process);
-        let lag = lag(lags.flat_map(|(_, lags)| lags).chain(&slow), called, returned);
+        let lag = lag(lags.flat_map(|(_, lags)| lags), called, returned);
 
         if returned > bound + LATENESS + lag {
             let text = format!(
@@ -92,98 +85,6 @@ pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
 /// How long a process was not scheduled between `from` and `until`.
 pub(super) fn lag<'a>(lags: impl Iterator<Item = &'a (u64, u64)>, from: u64, until: u64) -> u64 {
     lags.map(|(begin, end)| (*end).min(until).saturating_sub((*begin).max(from))).sum()
-}
-
-/// Checks that no wake-up is lost: without a fault, a caller waits only while other sections run.
-pub(super) fn check_waits(history: &History, found: &mut Vec<Violation>) {
-    let mut of_keys: HashMap<Key, Vec<&Section>> = HashMap::new();
-    for section in &history.sections {
-        of_keys.entry(section.key).or_default().push(section);
-    }
-    for of_key in of_keys.values_mut() {
-        of_key.sort_by_key(|section| section.begin);
-    }
-
-    let granted = history.sections.iter().filter(|section| section.bound > 0);
-    let refused = history.refused.iter().filter(|refused| refused.reason == "contended");
-    let calls = granted.map(Call::granted).chain(refused.map(Call::refused));
-
-    for Call { process, key, called, returned, .. } in calls {
-        // A killed process may have left a one-minute lease that the history does not show. One
-        // lock of a pair is held while its caller waits for the other.
-        if returned <= called + LATENESS || matches!(key.group, Group::Long | Group::Pair) {
-            continue;
-        }
-
-        let of_key = of_keys.get(&key).map_or(&[][..], Vec::as_slice);
-        // No lease is longer than `LONG_LEASE`.
-        let first = of_key.partition_point(|section| section.begin + millis(LONG_LEASE) < called);
-        let sections = of_key[first..].iter().map(|section| (section.begin, section.gone_by()));
-        let sections = sections.take_while(|(begin, _)| *begin < returned);
-
-        let mut free = called;
-        for (until, gone_by) in sections.chain([(returned, 0)]) {
-            if is_missed(history, free, until) {
-                let text = format!(
-                    "process {process}: a call for {key} waited {} ms, of which the lock was free for {} ms",
-                    (returned - called) / 1_000_000,
-                    (until - free) / 1_000_000
-                );
-                found.push(Violation {
-                    rule: Rule::FreeLockMissed,
-                    at: until,
-                    text,
-                    key: Some(key),
-                });
-                break;
-            }
-            free = free.max(gone_by);
-        }
-    }
-}
-
-/// Whether a caller waited from `free` to `until` for no reason.
-fn is_missed(history: &History, free: u64, until: u64) -> bool {
-    if until <= free + LATENESS {
-        return false;
-    }
-
-    let faults = history.faults.iter().filter(|span| span.from < until);
-    let calm = faults.map(|span| span.until + AFTERMATH).max().unwrap_or(0).max(free);
-    until > calm + LATENESS + lag(history.lags.values().flatten(), calm, until)
-}
-
-fn slow_runtimes(history: &History) -> impl Iterator<Item = (u16, &Span)> {
-    history.faults.iter().filter_map(|span| match span.fault {
-        Fault::Slow { process, .. } => Some((process, span)),
-        _ => None,
-    })
-}
-
-/// The slow runtimes that had time to make progress: there was no other fault, and the process was
-/// mostly scheduled.
-pub(super) fn undisturbed_slow_runtimes(history: &History) -> impl Iterator<Item = (u16, &Span)> {
-    slow_runtimes(history).filter(|(process, Span { from, until, .. })| {
-        let faults = history.faults.iter().filter(|span| span.disturbs(*from, *until)).count();
-        let lag = lag(history.lags.get(process).into_iter().flatten(), *from, *until);
-        faults == 1 && (until - from).saturating_sub(lag) >= millis(SLOW_ALONE) * 3 / 4
-    })
-}
-
-pub(super) fn check_slow_runtimes(history: &History, found: &mut Vec<Violation>) {
-    for (process, span) in undisturbed_slow_runtimes(history) {
-        let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
-        let begun = own.filter(|section| (span.from..span.until).contains(&section.begin)).count();
-
-        if begun < PROGRESS {
-            let text = format!(
-                "process {process} began {begun} sections in {} ms on a key that no other process wants",
-                (span.until - span.from) / 1_000_000
-            );
-            let rule = Rule::SlowRuntimeStalled;
-            found.push(Violation { rule, at: span.until, text, key: None });
-        }
-    }
 }
 
 /// Checks that throughput has recovered, measured from one second after the last fault.

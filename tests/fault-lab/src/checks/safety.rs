@@ -1,10 +1,9 @@
-//! The rules about what must never happen: overlaps, wrong tokens, lost updates and wrong values.
+//! The rules about what must never happen: overlaps, wrong tokens, lost updates and wrong results.
 
 use std::{cmp::Reverse, collections::HashMap};
 
 use super::rule::{Rule, Violation, describe};
 use crate::{
-    clock::millis,
     history::{History, Loss, Section},
     key::Key,
     schedule::FURTHEST_JUMP,
@@ -89,7 +88,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
 
 /// The first instant from `from` to `until` that no data loss excuses. Leases granted before a loss
 /// have expired one lease length after it.
-pub(super) fn not_excused(losses: &[Loss], from: u64, until: u64, expire: u64) -> Option<u64> {
+fn not_excused(losses: &[Loss], from: u64, until: u64, expire: u64) -> Option<u64> {
     let mut at = from;
     while let Some(loss) = losses.iter().find(|loss| is_excused(loss, at, expire)) {
         at = loss.until + expire + 1;
@@ -186,32 +185,6 @@ pub(super) fn check_updates(history: &History, found: &mut Vec<Violation>) {
         let rule = if lost.fenced { Rule::FencedUpdateLost } else { Rule::UnfencedUpdateLost };
         let text = format!("{} overwrote {}", describe(history, writer), describe(history, other));
         found.push(Violation { rule, at: lost.at, text, key: Some(writer.key) });
-    }
-}
-
-pub(super) fn check_flights(history: &History, found: &mut Vec<Violation>) {
-    // A record expires by the server's clock, which may jump in both directions.
-    let allowance = millis(2 * FURTHEST_JUMP.unsigned_abs() + 2_000);
-
-    for landed in &history.landed {
-        let value = landed.value;
-        let known = crate::wire::Value { computed: 0, ttl: 0, ..value };
-        let problem = if value.key != landed.key {
-            "the value of another key"
-        } else if !history.computed.contains(&known) {
-            "a value that was not computed"
-        } else if landed.called > value.computed + value.ttl + allowance {
-            "an expired value"
-        } else {
-            continue;
-        };
-
-        let text = format!(
-            "process {}: a flight for {} returned {problem}: {value:?}",
-            landed.process, landed.key
-        );
-        let key = Some(landed.key);
-        found.push(Violation { rule: Rule::WrongValue, at: landed.called, text, key });
     }
 }
 

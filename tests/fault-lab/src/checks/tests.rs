@@ -1,8 +1,7 @@
-mod delay;
 mod fleet;
 mod topology;
 
-use super::{hand_offs::HAND_OFFS, liveness::LATENESS, *};
+use super::{liveness::LATENESS, *};
 use crate::{
     clock::millis,
     history::{Landed, Loss, LostUpdate, Refused, Span},
@@ -33,8 +32,6 @@ fn section(process: u16, token: i64, begin: u64, end: u64) -> Section {
         },
         end: Some(millis(end)),
         lost: false,
-        is_delayed: false,
-        has_finished: None,
         closed: true,
     }
 }
@@ -80,147 +77,6 @@ fn two_sections_at_once_are_found() {
 
     history.sections[0].closed = false;
     assert_eq!(check_since(&history, 0), []);
-}
-
-#[test]
-fn caller_that_waits_for_a_free_lock_is_found_unless_there_was_a_fault() {
-    let mut history = history(vec![section(0, 1, 100, 1_000)]);
-    let refused = |returned| Refused {
-        process: 1,
-        key: KEY,
-        called: millis(500),
-        returned: millis(returned),
-        bound: 0,
-        reason: "contended".to_owned(),
-    };
-
-    history.refused = vec![refused(2_400)];
-    assert_eq!(rules(&history), []);
-
-    history.refused.push(refused(2_600));
-    assert_eq!(rules(&history), [Rule::FreeLockMissed]);
-
-    history.lags.insert(0, vec![(millis(1_000), millis(1_200))]);
-    assert_eq!(rules(&history), []);
-
-    history.lags.clear();
-    history.faults.push(Span { fault: Fault::Spin, from: millis(200), until: millis(300) });
-    assert_eq!(rules(&history), []);
-
-    // Another caller may have come meanwhile.
-    history.faults.clear();
-    history.sections.push(section(0, 2, 2_550, 2_580));
-    assert_eq!(rules(&history), [Rule::FreeLockMissed]);
-}
-
-/// Sections of two processes in turn, each `pause` ms after the one before.
-fn hand_offs(group: Group, pause: u64, count: u64) -> Vec<Section> {
-    let sections = (0..count).map(|number| {
-        let begin = 100 + number * 1_000;
-        let mut section = section((number % 2) as u16, number as i64, begin, begin + 1_000 - pause);
-        section.begun.key.group = group;
-        section.begun.called = section.begin.saturating_sub(millis(500));
-        section
-    });
-    sections.collect()
-}
-
-#[test]
-fn hand_offs_that_are_slow_as_a_rule_are_found() {
-    for group in [Group::Slow, Group::Relay] {
-        let with = |pause, count| history(hand_offs(group, pause, count));
-        assert_eq!(rules(&with(150, 80)), []);
-        assert_eq!(rules(&with(160, 80)), [Rule::SlowHandOvers]);
-        assert_eq!(rules(&with(160, HAND_OFFS as u64)), [], "one less than the sections");
-
-        let mut disturbed = with(160, 80);
-        disturbed.faults.push(Span { fault: Fault::Spin, from: 0, until: millis(80_000) });
-        assert_eq!(rules(&disturbed), []);
-    }
-}
-
-#[test]
-fn fast_hand_offs_of_one_group_do_not_hide_slow_ones_of_the_other() {
-    let sections = [hand_offs(Group::Slow, 160, 41), hand_offs(Group::Relay, 1, 1_000)];
-    assert_eq!(rules(&history(sections.concat())), [Rule::SlowHandOvers]);
-}
-
-/// A run whose hand-offs take `hand_off` ms, and in which a free permit takes `acquisition` ms.
-fn on_slow_machine(acquisition: u64, hand_off: u64) -> History {
-    let mut permit = section(0, 1, 90_000, 90_001);
-    permit.begun.key.group = Group::Wide;
-    permit.begun.called = permit.begin - millis(acquisition);
-
-    let mut sections = hand_offs(Group::Relay, hand_off, 80);
-    sections.push(permit);
-    history(sections)
-}
-
-#[test]
-fn limit_for_hand_offs_rises_with_the_time_to_acquire_a_free_permit() {
-    assert_eq!(rules(&on_slow_machine(10, 150)), []);
-    assert_eq!(rules(&on_slow_machine(10, 160)), [Rule::SlowHandOvers]);
-    assert_eq!(rules(&on_slow_machine(100, 300)), []);
-    assert_eq!(rules(&on_slow_machine(100, 310)), [Rule::SlowHandOvers]);
-}
-
-#[test]
-fn acquisition_during_a_fault_does_not_raise_the_limit_for_hand_offs() {
-    let mut history = on_slow_machine(100, 160);
-    history.faults.push(Span { fault: Fault::Spin, from: millis(89_000), until: millis(91_000) });
-
-    assert_eq!(rules(&history), [Rule::SlowHandOvers]);
-}
-
-#[test]
-fn hand_offs_are_not_checked_if_their_limit_could_hide_lost_pushes() {
-    assert_eq!(status(&on_slow_machine(200, 1), Rule::SlowHandOvers), Status::Checked);
-    assert_eq!(status(&on_slow_machine(210, 1), Rule::SlowHandOvers), Status::NotChecked);
-}
-
-fn slow(process: u16) -> Span {
-    Span { fault: Fault::Slow { process, millis: 200 }, from: millis(3_000), until: millis(7_000) }
-}
-
-#[test]
-fn slow_runtime_without_progress_is_found_unless_something_else_held_it_up() {
-    let with = |group, begins: &[u64]| {
-        let sections = begins.iter().map(|begin| {
-            let mut section = section(0, *begin as i64, *begin, begin + 1);
-            section.begun.key.group = group;
-            section
-        });
-        History { faults: vec![slow(0)], ..history(sections.collect()) }
-    };
-
-    assert_eq!(rules(&with(Group::Own, &[4_000, 5_000, 6_000])), []);
-    assert_eq!(rules(&with(Group::Hot, &[4_000, 5_000, 6_000])), [Rule::SlowRuntimeStalled]);
-
-    let stalled = with(Group::Own, &[4_000, 5_000, 7_001]);
-    assert_eq!(rules(&stalled), [Rule::SlowRuntimeStalled]);
-
-    let mut disturbed = stalled.clone();
-    disturbed.faults.push(Span { fault: Fault::Spin, from: millis(1_000), until: millis(1_100) });
-    let mut starved = stalled;
-    starved.lags.insert(0, vec![(millis(4_000), millis(5_001))]);
-
-    for excused in [disturbed, starved] {
-        assert_eq!(rules(&excused), []);
-        assert_eq!(status(&excused, Rule::SlowRuntimeStalled), Status::NotChecked);
-    }
-}
-
-#[test]
-fn slow_runtime_excuses_only_its_own_late_callers() {
-    let mut late = section(0, 1, 6_000, 6_001);
-    late.begun.called = millis(3_000);
-    late.begun.bound = millis(3_100);
-
-    let is_late = |process| {
-        let history = History { faults: vec![slow(process)], ..history(vec![late.clone()]) };
-        rules(&history).contains(&Rule::CallerLate)
-    };
-    assert!(!is_late(0) && is_late(1));
 }
 
 #[test]
@@ -382,7 +238,7 @@ fn late_grant_is_a_late_return_too() {
     granted.begun.called = millis(100);
     granted.begun.bound = millis(200);
 
-    assert_eq!(rules(&history(vec![granted])), [Rule::CallerLate, Rule::FreeLockMissed]);
+    assert_eq!(rules(&history(vec![granted])), [Rule::CallerLate]);
 }
 
 #[test]
@@ -391,7 +247,6 @@ fn invalidated_value_is_found() {
     let value = Value { key, process: 0, incarnation: 0, section: 7, computed: 5, ttl: 100 };
     let rules_of = |called, invalidated| {
         let mut history = history(vec![]);
-        history.computed.insert(Value { computed: 0, ttl: 0, ..value });
         history.landed = vec![Landed { process: 1, key, called, value }];
         history.invalidations =
             vec![crate::wire::Invalidation { key, called: invalidated, returned: 10 }];
@@ -401,26 +256,6 @@ fn invalidated_value_is_found() {
     assert_eq!(rules_of(11, 6), [Rule::InvalidatedValue]);
     assert_eq!(rules_of(9, 6), [], "the call began before the invalidation returned");
     assert_eq!(rules_of(11, 4), [], "the computation may have begun after it");
-}
-
-#[test]
-fn values_that_no_flight_may_return_are_found() {
-    let key = Key { group: Group::Flight, number: 1 };
-    let value = Value { key, process: 0, incarnation: 0, section: 7, computed: 5, ttl: 10 };
-    let landed = |key, called| Landed { process: 1, key, called, value };
-    let mut history = history(vec![]);
-
-    history.landed = vec![landed(key, 6)];
-    assert_eq!(rules(&history), [Rule::WrongValue], "it was not computed");
-
-    history.computed.insert(Value { computed: 0, ttl: 0, ..value });
-    assert_eq!(rules(&history), []);
-
-    history.landed = vec![landed(KEY, 6)];
-    assert_eq!(rules(&history), [Rule::WrongValue], "it is another key's");
-
-    history.landed = vec![landed(key, millis(60_000))];
-    assert_eq!(rules(&history), [Rule::WrongValue], "its time is over");
 }
 
 #[test]
@@ -502,48 +337,36 @@ fn run_without_sections_checks_only_that_processes_end() {
 }
 
 #[test]
-fn too_few_hand_offs_are_reported_as_not_checked() {
-    let with = |count| status(&history(hand_offs(Group::Relay, 1, count)), Rule::SlowHandOvers);
-    assert_eq!(with(HAND_OFFS as u64), Status::NotChecked, "one less than the sections");
-    assert_eq!(with(HAND_OFFS as u64 + 1), Status::Checked);
-}
-
-#[test]
 fn only_a_waiter_that_nothing_excuses_is_a_sample() {
-    let statuses = |history: &History| {
-        [Rule::Overlap, Rule::KeptLockTaken, Rule::FreeLockMissed].map(|rule| status(history, rule))
-    };
+    let statuses =
+        |history: &History| [Rule::Overlap, Rule::KeptLockTaken].map(|rule| status(history, rule));
 
     let mut history = history(vec![section(0, 1, 100, 200), section(1, 2, 300, 400)]);
     history.sections[0].begun.kept_until = millis(250);
-    history.sections[1].begun.bound = millis(3_000);
-    assert_eq!(statuses(&history), [Status::NotChecked; 3]);
+    assert_eq!(statuses(&history), [Status::NotChecked; 2]);
 
     history.sections[1].begun.called = millis(150);
-    assert_eq!(statuses(&history), [Status::Checked; 3]);
+    assert_eq!(statuses(&history), [Status::Checked; 2]);
 
     history.faults.push(Span { fault: Fault::RestartEmpty, from: millis(50), until: millis(60) });
     history.losses.push(loss(50, 60));
-    assert_eq!(statuses(&history), [Status::NotChecked; 3]);
+    assert_eq!(statuses(&history), [Status::NotChecked; 2]);
 }
 
 #[test]
-fn refusal_needs_a_rival_or_a_fault() {
-    let key = Key { group: Group::Relay, number: 0 };
-    let mut history = history(vec![section(0, 1, 100, 900)]);
-    history.sections[0].begun.key = key;
-    let reason = "contended".to_owned();
-    history.refused.push(Refused {
+fn refusal_of_a_free_lock_needs_a_fault() {
+    let refused = Refused {
         process: 1,
-        key,
+        key: KEY,
         called: millis(800),
         returned: millis(1_000),
         bound: 0,
-        reason,
-    });
-    assert_eq!(rules(&history), []);
+        reason: "contended".to_owned(),
+    };
+    let mut history = History { refused: vec![refused], ..history(vec![]) };
+    assert_eq!(rules(&history), [], "a hot key may be held");
 
-    history.refused[0].returned = millis(1_200);
+    history.refused[0].key.group = Group::Wide;
     assert_eq!(rules(&history), [Rule::RefusedFreeLock]);
 
     history.faults.push(Span { fault: Fault::Spin, from: 0, until: 1 });

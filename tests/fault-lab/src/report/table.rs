@@ -4,12 +4,10 @@ use std::{collections::BTreeMap, fmt::Write};
 
 use crate::{
     checks::{
-        Coverage, Rule, Status, Violation, describe, hand_off_limit, hand_offs, remote_results,
-        shares, spanning_groups,
+        Coverage, Rule, Status, Violation, describe, remote_results, shares, spanning_groups,
     },
     clock::millis,
     history::{History, RegisterCounts},
-    key::Group,
     lab::Outcome,
     schedule::Schedule,
     wire::Ending,
@@ -43,9 +41,9 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     fault_rows(history, &mut row);
     rule_rows(outcome, &mut row);
 
-    for Coverage { rule, samples, needed, status } in &outcome.coverage {
+    for Coverage { rule, status, .. } in &outcome.coverage {
         if *status == Status::NotChecked {
-            let _ = writeln!(text, "NOT CHECKED: {} ({samples} of {needed} samples)", rule.name());
+            let _ = writeln!(text, "NOT CHECKED: {}", rule.name());
         }
     }
     text
@@ -80,21 +78,9 @@ fn acquisition_rows(history: &History, row: &mut impl FnMut(&str, String)) {
     row("retained leases demanded", stats.demanded.to_string());
     row("batches of surviving processes", stats.batches.to_string());
     row("  requests in them", stats.batched.to_string());
-
-    for of_group in hand_offs(history) {
-        let name = format!("hand-offs of the {} keys", of_group.group.name());
-        row(&name, of_group.count.to_string());
-        row("  90th percentile, in ms", format!("{:.1}", of_group.most as f64 / 1e6));
-    }
-
-    if !history.is_quorum {
-        row("limit for hand-offs, in ms", format!("{:.1}", hand_off_limit(history) as f64 / 1e6));
-    }
 }
 
 fn workload_rows(history: &History, row: &mut impl FnMut(&str, String)) {
-    let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
-    row("sections on the keys of slow runtimes", own.count().to_string());
     row("calls with combine", history.combined.len().to_string());
 
     let failed = history.fleet_calls.iter().filter(|call| matches!(call.ending, Ending::Failed(_)));
@@ -217,15 +203,6 @@ fn lines_around(history: &History, violation: &Violation) -> Vec<(u64, String)> 
         let of_it = violation.key == Some(section.key);
         if of_it && section.begin <= until && from <= section.relies_until() {
             lines.push((section.begin, describe(history, section)));
-        }
-    }
-
-    for ticket in &history.abandoned {
-        // An abandoned ticket would explain a wait for a free lock, which is reported a lease
-        // later.
-        let is_recent = (from.saturating_sub(millis(2_000))..=until).contains(&ticket.called);
-        if is_recent && violation.key == Some(ticket.key) {
-            lines.push((ticket.called, format!("process {} abandoned a ticket", ticket.process)));
         }
     }
 

@@ -7,8 +7,10 @@ use rand::{RngExt, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use super::{CYCLE, Fault, LEAD_IN, Planned, clear};
+use super::{Fault, LEAD_IN, Planned};
 
+/// The changes repeat in cycles of this length.
+const CYCLE: u64 = 60_000;
 /// The times in a cycle at which the topology changes. None lies in a quiet period.
 const TIMES: [u64; 5] = [5_000, 13_000, 25_000, 45_000, 53_000];
 
@@ -64,7 +66,11 @@ pub(super) fn add_changes(faults: &mut Vec<Planned>, last: u64, random: &mut Cha
         };
 
         // Another fault would excuse a first try that fails.
-        clear(faults, at..at + 1);
+        faults.retain(|other| other.at != at);
+        for other in faults.iter_mut().filter(|other| other.at < at) {
+            other.lasts = other.lasts.min(at - other.at);
+        }
+
         faults.push(Planned { at, lasts: 0, fault });
     }
 
@@ -77,10 +83,7 @@ mod tests {
 
     use rand::SeedableRng;
 
-    use super::{
-        super::{LONG_QUIET, TAIL},
-        *,
-    };
+    use super::{super::TAIL, *};
 
     fn with_changes(length: u64, mut faults: Vec<Planned>) -> Vec<Planned> {
         add_changes(&mut faults, length - TAIL, &mut ChaCha8Rng::seed_from_u64(1));
@@ -110,6 +113,5 @@ mod tests {
         let faults =
             with_changes(30_000, vec![Planned { at: 6_000, lasts: 3_000, fault: Fault::Spin }]);
         assert_eq!((faults[0].fault, faults[0].end()), (Fault::Spin, faults[1].at));
-        assert!(TIMES.iter().all(|time| !LONG_QUIET.contains(time)));
     }
 }

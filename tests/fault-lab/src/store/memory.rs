@@ -14,7 +14,7 @@ const MANAGERS: usize = 4;
 
 pub(super) const ENTRY: StoreEntry = StoreEntry {
     name: "memory",
-    kinds: &[Kind::Kill, Kind::Stop, Kind::Block, Kind::Slow, Kind::ProcessClock, Kind::Spin],
+    kinds: &[Kind::Kill, Kind::Stop, Kind::Block, Kind::ProcessClock, Kind::Spin],
     in_process: true,
     has_foreigners: false,
     managers,

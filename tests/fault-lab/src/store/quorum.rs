@@ -24,7 +24,6 @@ pub(super) const OF_THREE: StoreEntry = StoreEntry {
         Kind::Kill,
         Kind::Stop,
         Kind::Block,
-        Kind::Slow,
         Kind::RestartNode,
         Kind::StopNode,
         Kind::FlushScripts,

@@ -24,7 +24,6 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
         Kind::Kill,
         Kind::Stop,
         Kind::Block,
-        Kind::Slow,
         Kind::Spin,
         Kind::Restart,
         Kind::RestartEmpty,

@@ -21,7 +21,6 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
         Kind::Kill,
         Kind::Stop,
         Kind::Block,
-        Kind::Slow,
         Kind::FlushScripts,
         Kind::KillClients,
         Kind::Pause,

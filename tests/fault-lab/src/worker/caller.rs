@@ -4,19 +4,18 @@ use std::{ops::ControlFlow, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockKey, LockOptions, SingleFlight, SingleFlightError, UnfencedGuard,
-    finish_bodies,
 };
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::{
     runtime::Handle,
-    sync::{oneshot, watch},
+    sync::watch,
     time::{sleep, timeout},
 };
 
 use super::{
     plan::Plan,
-    section::{Caller, bound, valid_until},
+    section::{Caller, bound},
 };
 use crate::{
     clock::{self, nanos},
@@ -27,9 +26,6 @@ use crate::{
 
 /// How long the value of a flight is recorded.
 const TTL: Duration = Duration::from_millis(400);
-/// The lease on the key of a slow runtime. It limits an offer, so it is many times the runtime's
-/// delay.
-const OWN_LEASE: Duration = Duration::from_secs(3);
 
 /// The stage of a process's work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,37 +88,6 @@ impl Caller {
         }
     }
 
-    /// Locks a key of [`Group::Own`] until its runtime is no longer slow.
-    pub(super) async fn lock_own(self, key: Key, until: u64) {
-        let name = LockKey::new(key.group.name()).part(key.number);
-        loop {
-            let called = clock::now();
-            let Some(left) = until.checked_sub(clock::now()) else { break };
-
-            let options = LockOptions::new().timeout(Duration::from_nanos(left)).expire(OWN_LEASE);
-            let Ok(guard) = self.locks.acquire_unfenced(name.clone(), &options).await else {
-                sleep(Duration::from_millis(10)).await;
-                continue;
-            };
-
-            let (_running, reply) = self.link.begin(Begun {
-                kind: Kind::Unfenced,
-                key,
-                token: None,
-                called,
-                begin: clock::now(),
-                bound: 0,
-                valid_until: valid_until(|| guard.remaining()),
-                kept_until: 0,
-                expire: nanos(OWN_LEASE),
-                is_renewed: true,
-            });
-
-            // Wait for one slow poll, during which the other callers queue up.
-            let _ = reply.await;
-        }
-    }
-
     async fn execute(&self, plan: Plan, random: &mut ChaCha8Rng) {
         let may_be_fair = self.assignment.work.setup.has_fair_callers && !plan.kind.is_shared();
         let is_fair = may_be_fair && random.random();
@@ -132,9 +97,8 @@ impl Caller {
             .renew(plan.renew)
             .retain(plan.retain)
             .hold_at_least(plan.hold_at_least)
-            .fair(is_fair);
-        // `finish_bodies` leaves a call alone that has set this option.
-        let options = if plan.is_wrapped { options } else { options.on_drop(plan.on_drop) };
+            .fair(is_fair)
+            .on_drop(plan.on_drop);
 
         let _parked =
             if plan.key.group == Group::Parked { Some(self.park(plan).await) } else { None };
@@ -189,23 +153,11 @@ impl Caller {
         let fenced: bool = random.random();
         let reckless = random.random_bool(0.2);
 
-        let (started, has_started) = oneshot::channel();
-        let caller = self.clone();
-        let body = async move |guard: &LockGuard| {
-            let _ = started.send(());
+        let body = async |guard: &LockGuard| {
             let token = fenced.then(|| guard.token().as_i64());
-            caller.section(guard, token, plan, called, reckless).await;
+            self.section(guard, token, plan, called, reckless).await;
         };
-
-        let locks = self.locks.clone();
-        let options = *options;
-        let call = async move { locks.run(key, &options, body).await };
-        let call = async { if plan.is_wrapped { finish_bodies(call).await } else { call.await } };
-
-        tokio::select! {
-            result = call => result,
-            Ok(()) = has_started, if plan.drops_body => Ok(()),
-        }
+        self.locks.run(key, options, body).await
     }
 
     async fn hold_unfenced(
@@ -407,8 +359,6 @@ async fn pause_after(plan: Plan, random: &mut ChaCha8Rng) {
         _ if plan.key.group == Group::Wide && plan.timeout.is_zero() => {
             sleep(Duration::from_millis(20)).await;
         }
-        // With these pauses most waiters are alone, so no other waiter's request makes up
-        // for a lost push.
         _ if matches!(plan.key.group, Group::Relay | Group::Parked) => {
             sleep(Duration::from_millis(random.random_range(300..2_000))).await;
         }

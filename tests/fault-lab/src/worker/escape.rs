@@ -86,7 +86,7 @@ impl Caller {
             if !spawns {
                 return Some(inner);
             }
-            self.tasks.spawn(inner);
+            tokio::spawn(inner);
             // The outer body may then end during a poll on another thread.
             if lingers {
                 sleep(STEP).await;

@@ -15,9 +15,6 @@ use crate::{
 
 /// The keys are split into this many shares, and each process mostly uses its own share.
 const SHARES: u32 = 4;
-/// The number of relay keys that use `hold_at_least`. Other keys with that option are seldom
-/// requested again in time.
-const KEPT_RELAYS: u32 = 2;
 
 /// One acquisition, as drawn.
 #[derive(Clone, Copy, Debug)]
@@ -35,65 +32,49 @@ pub(super) struct Plan {
     pub(super) hold: Duration,
     /// When the wait or the section is cancelled.
     pub(super) cancel: Option<Duration>,
-    /// A call of [`Kind::Body`] is dropped as soon as its body has started.
-    pub(super) drops_body: bool,
-    /// Such a call runs in `finish_bodies`.
-    pub(super) is_wrapped: bool,
     pub(super) on_drop: OnDrop,
 }
 
 impl Plan {
-    /// A section on a key of [`Group::Relay`].
-    pub(super) fn relay(number: u32, random: &mut ChaCha8Rng) -> Self {
+    /// A section of a caller that is cancelled only when the work pauses or ends.
+    fn steady(kind: Kind, key: Key, random: &mut ChaCha8Rng) -> Self {
         let ms = Duration::from_millis;
-        let time = ms(random.random_range(100..200));
-        let kinds = [Kind::Guard, Kind::Unfenced, Kind::Body, Kind::Blocking];
-        let is_kept = number < KEPT_RELAYS;
-        let kind = if is_kept { Kind::Kept } else { kinds[random.random_range(0..kinds.len())] };
-        // Few of the other cancellations hit a body for whose lock another caller waits.
-        let drops_body = random.random_bool(0.5);
-
         Self {
             kind,
-            key: Key { group: Group::Relay, number },
+            key,
             expire: ms(1_500),
             timeout: ms(3_000),
             renew: true,
             retain: Duration::ZERO,
-            hold_at_least: if is_kept { time } else { Duration::ZERO },
-            hold: if is_kept { Duration::ZERO } else { time },
+            hold_at_least: Duration::ZERO,
+            hold: ms(random.random_range(100..200)),
             cancel: None,
-            drops_body,
-            is_wrapped: drops_body && kind == Kind::Body && random.random(),
             on_drop: OnDrop::Delay,
         }
     }
 
-    /// Whether the lock has to stay held if the section is cut off.
-    pub(super) fn has_lock_delay(&self) -> bool {
-        let is_body =
-            matches!(self.kind, Kind::Body | Kind::Reentrant | Kind::Combined | Kind::Leader);
-        is_body && self.on_drop == OnDrop::Delay
+    /// A section on a key of [`Group::Relay`].
+    pub(super) fn relay(number: u32, random: &mut ChaCha8Rng) -> Self {
+        let plan = Self::steady(Kind::Kept, Key { group: Group::Relay, number }, random);
+        Self { hold_at_least: plan.hold, hold: Duration::ZERO, ..plan }
     }
 
     /// A section on the key of [`Group::Wide`].
     pub(super) fn wide(waits: bool, random: &mut ChaCha8Rng) -> Self {
-        let plan = Self {
-            kind: Kind::Permit,
-            key: Key { group: Group::Wide, number: 0 },
-            is_wrapped: false,
-            ..Self::relay(KEPT_RELAYS, random)
-        };
+        let plan = Self::steady(Kind::Permit, Key { group: Group::Wide, number: 0 }, random);
         if waits { plan } else { Self { timeout: Duration::ZERO, hold: Duration::ZERO, ..plan } }
     }
 
     /// A section on a key of [`Group::Parked`].
     pub(super) fn behind_parked(process: u16, random: &mut ChaCha8Rng) -> Self {
+        let kinds = [Kind::Guard, Kind::Unfenced, Kind::Body, Kind::Blocking];
+        let kind = kinds[random.random_range(0..kinds.len())];
         let key = Key { group: Group::Parked, number: process.into() };
+
         // It lasts long enough to need a renewal.
         let timeout = Duration::from_millis(1_500);
         let hold = Duration::from_millis(600);
-        Self { key, timeout, hold, ..Self::relay(KEPT_RELAYS, random) }
+        Self { timeout, hold, ..Self::steady(kind, key, random) }
     }
 
     /// `slow`: the caller holds its locks for long.
@@ -157,21 +138,8 @@ impl Plan {
         // A group has the lease of one of its calls, and reports that of another.
         let expire = if kind.is_group() && !slow { ms(1_000) } else { expire };
         let retain = if kind.is_shared() { Duration::ZERO } else { retain };
-        let on_drop = draw_on_drop(kind, group, random);
-        Self {
-            kind,
-            key,
-            expire,
-            timeout,
-            renew,
-            retain,
-            hold_at_least,
-            hold,
-            cancel,
-            drops_body: false,
-            is_wrapped: false,
-            on_drop,
-        }
+        let on_drop = draw_on_drop(group, random);
+        Self { kind, key, expire, timeout, renew, retain, hold_at_least, hold, cancel, on_drop }
     }
 }
 
@@ -205,17 +173,9 @@ fn draw_cancel(random: &mut ChaCha8Rng) -> Option<Duration> {
     Some(Duration::from_micros(random.random_range(0..latest)))
 }
 
-fn draw_on_drop(kind: Kind, group: Group, random: &mut ChaCha8Rng) -> OnDrop {
-    let delays = match kind {
-        // The outer body reports no section, so its delay would look like a free lock.
-        Kind::Escaped => false,
-        // A group may have the options of another call, so all calls on a key must agree.
-        Kind::Combined => group != Group::Hot,
-        // With more delays, a hot key would be paused for most of the run.
-        _ if group == Group::Hot => random.random_bool(0.2),
-        _ => random.random_bool(0.7),
-    };
-
+fn draw_on_drop(group: Group, random: &mut ChaCha8Rng) -> OnDrop {
+    // With more delays, a hot key would be paused for most of the run.
+    let delays = random.random_bool(if group == Group::Hot { 0.2 } else { 0.7 });
     if delays { OnDrop::Delay } else { OnDrop::Cancel }
 }
 

@@ -4,15 +4,15 @@
 use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockManager, UnfencedGuard};
-use tokio::{sync::oneshot, time::sleep};
+use tokio::time::sleep;
 
-use super::{plan::Plan, slow::Tasks};
+use super::plan::Plan;
 use crate::{
     clock::{self, nanos},
     key::Group,
     link::{Link, Running},
     store::ATTEMPT,
-    wire::{Assignment, Begun, Kind, Order},
+    wire::{Assignment, Begun, Kind},
 };
 
 #[derive(Clone)]
@@ -20,7 +20,6 @@ pub(super) struct Caller {
     pub(super) locks: LockManager,
     pub(super) link: Arc<Link>,
     pub(super) assignment: Arc<Assignment>,
-    pub(super) tasks: Tasks,
 }
 
 impl Caller {
@@ -44,7 +43,7 @@ impl Caller {
         called: u64,
         reckless: bool,
     ) {
-        let (running, response) = self.link.begin(Begun {
+        let (mut running, response) = self.link.begin(Begun {
             kind: plan.kind,
             key: plan.key,
             token,
@@ -64,24 +63,6 @@ impl Caller {
             is_renewed: plan.renew && !plan.kind.is_group() && plan.kind != Kind::Escaped,
         });
 
-        let mut watched = Watched { running, remaining: &remaining, plan, has_finished: false };
-        watched.work(response, plan, reckless).await;
-        watched.has_finished = true;
-    }
-}
-
-/// A section that reports its lock delay if it is dropped before its end.
-struct Watched<F: Fn() -> Duration> {
-    running: Running,
-    remaining: F,
-    plan: Plan,
-    has_finished: bool,
-}
-
-impl<F: Fn() -> Duration> Watched<F> {
-    async fn work(&mut self, response: oneshot::Receiver<Order>, plan: Plan, reckless: bool) {
-        let running = &mut self.running;
-        let remaining = &self.remaining;
         let Some(read) = Running::read(response.await) else { return };
 
         let until = clock::now() + nanos(plan.hold);
@@ -99,25 +80,11 @@ impl<F: Fn() -> Duration> Watched<F> {
 
             let left = Duration::from_nanos(until - now);
             sleep(left.min(Duration::from_millis(50))).await;
-            running.claim(valid_until(remaining));
+            running.claim(valid_until(&remaining));
         }
 
         if !plan.kind.is_shared() {
-            let _ = running.write(read, valid_until(remaining)).await;
-        }
-    }
-}
-
-impl<F: Fn() -> Duration> Drop for Watched<F> {
-    fn drop(&mut self) {
-        // A body that is cancelled by a loss has no lock to keep.
-        if (self.remaining)().is_zero() {
-            return;
-        }
-
-        self.running.has_finished = self.plan.is_wrapped.then_some(self.has_finished);
-        if !self.has_finished && self.plan.has_lock_delay() {
-            self.running.delayed();
+            let _ = running.write(read, valid_until(&remaining)).await;
         }
     }
 }

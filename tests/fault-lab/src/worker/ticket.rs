@@ -51,7 +51,7 @@ impl Caller {
             }
         };
 
-        let _ = self.tasks.spawn(transfer).await;
+        let _ = tokio::spawn(transfer).await;
     }
 
     async fn adopt(&self, ticket: &str, options: LockOptions, plan: Plan, mut called: u64) {

@@ -37,7 +37,7 @@ impl Nodes {
 
         // Few slots, since each takes several commands, but those that have the most requests.
         let groups = [Group::Hot, Group::Slow, Group::Pair, Group::Flight].map(|group| (group, 2));
-        let keys = groups.into_iter().chain([(Group::Relay, RELAYS / 3)]);
+        let keys = groups.into_iter().chain([(Group::Relay, RELAYS)]);
         let keys =
             keys.flat_map(|(group, keys)| (0..keys).map(move |number| Key { group, number }));
         let slots: Vec<_> = keys
