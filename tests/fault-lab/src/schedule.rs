@@ -398,7 +398,7 @@ mod tests {
         assert_eq!(drawn(7), drawn(7));
         assert_ne!(drawn(7).faults, drawn(8).faults);
 
-        // The result is pinned, so that the seed in an old report still gives the same schedule.
+        // The result is pinned, so that a seed's schedule does not change by accident.
         let first = drawn(7).faults[0];
         assert_eq!(serde_json::to_string(&first).expect("it is plain"), FIRST);
     }

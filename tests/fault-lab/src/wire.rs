@@ -369,14 +369,14 @@ pub(crate) struct Invalidation {
 
 /// The value of a single flight, which identifies its computation. In a mixed fleet, each version
 /// reads the values that the other has recorded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Value {
     pub(crate) key: Key,
     pub(crate) process: u16,
     pub(crate) incarnation: u32,
     pub(crate) section: u64,
     pub(crate) computed: u64,
-    /// How long the value stays recorded, in nanoseconds.
+    /// How long the value stays recorded, in nanoseconds. The last release requires the field.
     pub(crate) ttl: u64,
 }
 

@@ -26,6 +26,8 @@ use crate::{
 
 /// How long the value of a flight is recorded.
 const TTL: Duration = Duration::from_millis(400);
+/// A call that takes longer hangs. The longest timeout and the longest section add up to less.
+const LONGEST_CALL: Duration = Duration::from_secs(25);
 
 /// The stage of a process's work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,15 +78,27 @@ impl Caller {
                 }
             };
 
+            let called = clock::now();
             // A pause or the end cancels all waits, so that the checks see what a cancellation
             // leaves behind.
             tokio::select! {
                 () = self.execute(plan, &mut random) => {}
                 () = cancelled => {}
-                () = stopped => {}
+                () = stopped => self.report_if_hanging(plan.key, called),
             }
 
             pause_after(plan, &mut random).await;
+        }
+    }
+
+    /// A call that never returns would otherwise be missing from the history.
+    fn report_if_hanging(&self, key: Key, called: u64) {
+        let returned = clock::now();
+        let bound = called + nanos(LONGEST_CALL);
+
+        if returned > bound {
+            let reason = "it had not returned".to_owned();
+            self.link.send(&Report::Refused { key, called, returned, bound, reason });
         }
     }
 
