@@ -31,6 +31,8 @@ pub(super) const SILENT_LEADER: Millis = 5200;
 pub(super) const UNREACHABLE: Millis = 20_200 + ATTEMPT;
 /// After a fault, one attempt may still fail, and another replaces the connection.
 pub(super) const RECOVERY: Millis = 2 * ATTEMPT;
+/// The longest pause before a failed release is repeated.
+pub(super) const RELEASE_PAUSE: Millis = 4000;
 /// The round trips of a first confirmation by a replica, which opens a connection.
 pub(super) const CONFIRMATION: Millis = 5;
 /// Tokio rounds each timer up to a millisecond.
