@@ -3,6 +3,7 @@
 use std::{pin::pin, time::Duration};
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, cache_lock};
+use test_support::{Proxy, RedisServer};
 use tokio::{
     runtime::Builder,
     time::{Instant, sleep},
@@ -12,10 +13,11 @@ use crate::common::{
     poll::{assert_pending, poll_once, slowly},
     simulated::{ms, simulated},
     store::{ONCE, TestStore},
-    timing::{ATTEMPT, warm_manager},
+    timing::{ATTEMPT, TICK, assert_within, warm_manager},
 };
 
 simulated! {
+    alone: try_that_is_woken_for_a_parked_call_ends_within_its_attempt;
     with_requests:
         job_that_another_process_has_skipped_still_runs,
         repeated_try_does_not_wait_for_another_holder,
@@ -128,6 +130,32 @@ async fn try_that_is_polled_just_before_its_attempt_ends_is_repeated(store: Test
     sleep(ATTEMPT - ms(1)).await;
 
     drop(late.await.expect("the lock is free"));
+}
+
+async fn try_that_is_woken_for_a_parked_call_ends_within_its_attempt() {
+    let server = RedisServer::start();
+    let link = Proxy::with_latency(server.port(), ms(50));
+    let locks = LockManager::connect(&server.url_through(link.port())).await.expect("it runs");
+    // An offer ends after half of the attempt, and then wakes all waiters.
+    let options = ONCE.expire(ms(5000));
+    drop(locks.acquire_permit("other", 3, &options).await.expect("it loads the script"));
+    sleep(ms(500)).await;
+
+    let mut parked = pin!(locks.acquire_permit("room", 3, &options));
+    assert_pending(&mut parked);
+    sleep(ms(10)).await;
+
+    // The parked call gets its reply. The request of the second call follows that, and gets none.
+    let go_silent = async {
+        sleep(ms(110)).await;
+        link.swallow();
+    };
+    let started = Instant::now();
+    let (result, ()) = tokio::join!(locks.acquire_permit("room", 3, &options), go_silent);
+
+    let error = result.map(drop).expect_err("the server is silent");
+    assert!(!error.is_contended() && !is_stalled(&error), "{error}");
+    assert_within(started.elapsed(), ATTEMPT..=ATTEMPT + TICK);
 }
 
 #[cache_lock(prefix = "job", key = "", skip_if_locked, expire = EXPIRE, on_drop = "finish", with = locks)]

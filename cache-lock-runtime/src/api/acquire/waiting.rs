@@ -64,7 +64,7 @@ pub(crate) async fn wait(
     }
 
     // Boxed, so that the user's future stays small.
-    Box::pin(call.wait(waiting)).await
+    Box::pin(call.wait(waiting, response_deadline)).await
 }
 
 /// One call of `acquire`.
@@ -100,14 +100,14 @@ impl<'a> AcquireCall<'a> {
         self.manager.queues.acquire(&self.key, waiter, now)
     }
 
-    async fn wait(self, waiting: Wait<'a>) -> Result<UnfencedGuard, LockError> {
+    async fn wait(self, waiting: Wait<'a>, reply_by: Instant) -> Result<UnfencedGuard, LockError> {
         let key = &self.key;
         let _waiter =
             if self.settings.is_counted { Some(self.manager.counts.waiter(key)) } else { None };
         let span = Span::new(
             || tracing::debug_span!("cache_lock.acquire", key = %Escaped(key), waited = Empty, outcome = Empty),
         );
-        let acquired = span.around(pin!(self.wait_for_guard(waiting))).await;
+        let acquired = span.around(pin!(self.wait_for_guard(waiting, reply_by))).await;
         let acquired = acquired.map_err(|refusal| self.blame_outage(refusal));
 
         let waited = self.started.elapsed();
@@ -180,7 +180,11 @@ impl<'a> AcquireCall<'a> {
         LockError::backend(&self.key, waited, error)
     }
 
-    async fn wait_for_guard(&self, mut waiting: Wait<'a>) -> Result<UnfencedGuard, Refusal> {
+    async fn wait_for_guard(
+        &self,
+        mut waiting: Wait<'a>,
+        mut reply_by: Instant,
+    ) -> Result<UnfencedGuard, Refusal> {
         let manager = self.manager;
         let mut delay = None;
 
@@ -189,13 +193,17 @@ impl<'a> AcquireCall<'a> {
                 // A call with `timeout = 0` was polled too late for its offer; `late_tries` is zero
                 // for any other call. Other processes may have skipped their calls because of that
                 // offer, so if this call gave up too, every process would skip the job. It retries
-                // even after its deadline, with a new attempt.
+                // even after its deadline, with a new attempt. A caller that is polled promptly was
+                // only woken for another's offer, and keeps its deadline.
                 Err(Refusal::Missed(woken))
                     if self.started.elapsed() < self.settings.late_tries() =>
                 {
                     let now = Instant::now();
-                    delay = Some(woken.elapsed());
-                    waiting = self.join(now, now + manager.attempt(self.settings.expire), delay);
+                    if now - woken > self.settings.slack() {
+                        reply_by = now + manager.attempt(self.settings.expire);
+                    }
+                    delay = Some(now - woken);
+                    waiting = self.join(now, reply_by, delay);
                     continue;
                 }
                 // The caller has left the queue without a lease, but it still has time to wait.
