@@ -136,3 +136,25 @@ fn call_leaves_an_unpark_to_its_caller() {
     wait_until("the thread is unparked", || caller.is_finished());
     caller.join().expect("no panic");
 }
+
+/// The search runs no threads. Hand-offs that each took over 120 ms would add up to the minute after
+/// which `wait_until` reports a hang.
+#[test]
+fn waiting_thread_resumes_when_the_lock_is_released() {
+    const HAND_OFFS: usize = 500;
+    let server = RedisServer::start();
+    let (here, there) = (manager(&server), manager(&server));
+
+    let holder = thread::spawn(move || {
+        for _ in 0..HAND_OFFS {
+            let guard = here.blocking().acquire("job", &PATIENT).expect("it is free");
+            thread::scope(|scope| {
+                scope.spawn(|| hold(&there).expect("its turn comes"));
+                wait_until("it waits", || there.in_hand().keys > 0);
+                guard.release().expect("a reply");
+            });
+        }
+    });
+    wait_until("each waiter has had the lock", || holder.is_finished());
+    holder.join().expect("no panic");
+}
