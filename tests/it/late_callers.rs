@@ -1,5 +1,6 @@
 //! Callers whose futures are polled late, or not at all.
 
+mod displaced;
 mod late_start;
 mod offers;
 mod sets;

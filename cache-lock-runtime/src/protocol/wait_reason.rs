@@ -34,6 +34,7 @@ pub(super) struct TimedOut {
     /// Until when it waits for a response.
     pub(super) response_deadline: Instant,
     pub(super) attempt: Duration,
+    pub(super) displaced: Option<(Instant, Contention)>,
     pub(super) request: Request,
     /// The request was sent so that this waiter would not get an old reason.
     pub(super) is_last_try: bool,
@@ -166,8 +167,9 @@ impl WaitReason {
     /// A waiter that had less than an attempt left when the contention ended has lost its time to
     /// other callers, and not to a silent server.
     fn recent_contention(&self, waiter: TimedOut) -> Option<Contention> {
-        let (ended_at, cause) = self.ended_contention?;
-        (waiter.response_deadline < ended_at + waiter.attempt).then_some(cause)
+        self.ended_contention.into_iter().chain(waiter.displaced).find_map(|(ended_at, cause)| {
+            (waiter.response_deadline < ended_at + waiter.attempt).then_some(cause)
+        })
     }
 }
 

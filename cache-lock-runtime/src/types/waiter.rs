@@ -50,6 +50,9 @@ pub(crate) struct Waiter {
     /// How long its caller took to be polled after the last wake-up, if it has
     /// [missed](Refusal::Missed) an offer.
     pub(crate) delay: Option<Duration>,
+    /// When and how its caller was last [displaced](Refusal::Displaced). A queue of permits may be
+    /// idle until the caller joins again, and then forgets that contention.
+    pub(crate) displaced: Option<(Instant, Contention)>,
     /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
     woken: AtomicU64,
     /// It has missed an offer, and no other caller has been seen to want the lock since.
@@ -88,6 +91,7 @@ impl Waiter {
             response_deadline,
             arrived: Instant::from_nanos(0),
             delay: None,
+            displaced: None,
             woken: AtomicU64::new(0),
             has_missed_alone: AtomicBool::new(false),
             serial: AtomicU64::new(0),

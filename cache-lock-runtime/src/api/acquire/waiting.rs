@@ -48,7 +48,7 @@ pub(crate) async fn wait(
     let now = Instant::now();
     let attempt_end = now + manager.attempt(settings.expire);
     let response_deadline = call.response_deadline().max(attempt_end);
-    let mut waiting = call.join(now, response_deadline, None);
+    let mut waiting = call.join(now, response_deadline, None, None);
 
     if let Some(acquired) = waiting.at_once() {
         let guard = UnfencedGuard::new(Arc::clone(manager), acquired, Duration::ZERO);
@@ -94,9 +94,16 @@ impl<'a> AcquireCall<'a> {
     }
 
     /// Joins the key's queue. `delay` is how late the caller was polled, if it is joining again.
-    fn join(&self, now: Instant, response_deadline: Instant, delay: Option<Duration>) -> Wait<'a> {
-        let waiter = Waiter::new(self.settings, self.wait_deadline(), response_deadline)
+    fn join(
+        &self,
+        now: Instant,
+        response_deadline: Instant,
+        delay: Option<Duration>,
+        displaced: Option<(Instant, Contention)>,
+    ) -> Wait<'a> {
+        let mut waiter = Waiter::new(self.settings, self.wait_deadline(), response_deadline)
             .of_call(self.started, delay);
+        waiter.displaced = displaced;
         self.manager.queues.acquire(&self.key, waiter, now)
     }
 
@@ -187,6 +194,7 @@ impl<'a> AcquireCall<'a> {
     ) -> Result<UnfencedGuard, Refusal> {
         let manager = self.manager;
         let mut delay = None;
+        let mut displaced = None;
 
         loop {
             let acquired = match waiting.await {
@@ -203,15 +211,18 @@ impl<'a> AcquireCall<'a> {
                         reply_by = now + manager.attempt(self.settings.expire);
                     }
                     delay = Some(now - woken);
-                    waiting = self.join(now, reply_by, delay);
+                    waiting = self.join(now, reply_by, delay, displaced);
                     continue;
                 }
                 // The caller has left the queue without a lease, but it still has time to wait.
-                Err(Refusal::Missed(woken) | Refusal::Displaced(woken, _))
+                Err(refusal @ (Refusal::Missed(woken) | Refusal::Displaced(woken, _)))
                     if Instant::now() < self.response_deadline() =>
                 {
+                    if let Refusal::Displaced(_, cause) = refusal {
+                        displaced = Some((woken, cause));
+                    }
                     delay = Some(woken.elapsed());
-                    waiting = self.join(Instant::now(), self.response_deadline(), delay);
+                    waiting = self.join(Instant::now(), self.response_deadline(), delay, displaced);
                     continue;
                 }
                 // The caller was polled promptly, but other callers had the lock until its timeout.
@@ -234,7 +245,7 @@ impl<'a> AcquireCall<'a> {
                     return Err(Refusal::ShutDown);
                 }
 
-                waiting = self.join(now, self.response_deadline(), delay);
+                waiting = self.join(now, self.response_deadline(), delay, displaced);
                 continue;
             }
 

@@ -51,6 +51,7 @@ impl Machine<'_> {
             now,
             response_deadline: waiter.response_deadline,
             attempt: self.env.attempt(waiter.settings.expire),
+            displaced: waiter.displaced,
             request,
             is_last_try: pending.is_some_and(|pending| pending.is_last_try),
             has_demanded: self.queue.phase.has_demanded(),

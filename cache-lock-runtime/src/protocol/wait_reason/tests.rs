@@ -55,6 +55,7 @@ fn timed_out(now: u64, request: Request) -> TimedOut {
         now: at(now),
         response_deadline: at(END),
         attempt: ATTEMPT,
+        displaced: None,
         request,
         is_last_try: false,
         has_demanded: false,
