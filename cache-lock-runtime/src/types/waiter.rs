@@ -50,8 +50,8 @@ pub(crate) struct Waiter {
     /// How long its caller took to be polled after the last wake-up, if it has
     /// [missed](Refusal::Missed) an offer.
     pub(crate) delay: Option<Duration>,
-    /// When and how its caller was last [displaced](Refusal::Displaced). A queue of permits may be
-    /// idle until the caller joins again, and then forgets that contention.
+    /// When and how its caller was [displaced](Refusal::Displaced), if it has joined again promptly.
+    /// A queue of permits may be idle in between, and then forgets that contention.
     pub(crate) displaced: Option<(Instant, Contention)>,
     /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
     woken: AtomicU64,

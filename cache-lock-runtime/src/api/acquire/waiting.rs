@@ -194,7 +194,6 @@ impl<'a> AcquireCall<'a> {
     ) -> Result<UnfencedGuard, Refusal> {
         let manager = self.manager;
         let mut delay = None;
-        let mut displaced = None;
 
         loop {
             let acquired = match waiting.await {
@@ -211,16 +210,19 @@ impl<'a> AcquireCall<'a> {
                         reply_by = now + manager.attempt(self.settings.expire);
                     }
                     delay = Some(now - woken);
-                    waiting = self.join(now, reply_by, delay, displaced);
+                    waiting = self.join(now, reply_by, delay, None);
                     continue;
                 }
                 // The caller has left the queue without a lease, but it still has time to wait.
                 Err(refusal @ (Refusal::Missed(woken) | Refusal::Displaced(woken, _)))
                     if Instant::now() < self.response_deadline() =>
                 {
-                    if let Refusal::Displaced(_, cause) = refusal {
-                        displaced = Some((woken, cause));
-                    }
+                    // A caller that is polled late has lost that time itself, and not to others.
+                    let is_prompt = woken.elapsed() <= self.settings.slack();
+                    let displaced = match refusal {
+                        Refusal::Displaced(_, cause) if is_prompt => Some((woken, cause)),
+                        _ => None,
+                    };
                     delay = Some(woken.elapsed());
                     waiting = self.join(Instant::now(), self.response_deadline(), delay, displaced);
                     continue;
@@ -245,7 +247,7 @@ impl<'a> AcquireCall<'a> {
                     return Err(Refusal::ShutDown);
                 }
 
-                waiting = self.join(now, self.response_deadline(), delay, displaced);
+                waiting = self.join(now, self.response_deadline(), delay, None);
                 continue;
             }
 
