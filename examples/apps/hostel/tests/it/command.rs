@@ -2,6 +2,11 @@
 
 use serde_json::Value;
 use test_support::{Output, Running};
+use tokio::sync::Mutex;
+
+/// Held by each test that runs `hostel` on the shared MongoDB. A race keeps dozens of the server's
+/// threads busy. Beside several races, a small machine can take a minute to create a collection.
+pub(crate) static MONGODB: Mutex<()> = Mutex::const_new(());
 
 /// Starts `hostel` with `arguments`, ignoring any servers set in the environment.
 pub(crate) fn start(arguments: &[&str]) -> Running {

@@ -10,7 +10,7 @@ use mongodb::bson::{Document, to_document};
 use serde::Serialize;
 use test_support::{MongoServer, Output};
 
-use crate::command::{hostel, sound_reports};
+use crate::command::{MONGODB, hostel, sound_reports};
 use crate::restore::{RELEASES, Restored};
 
 fn run_on(restored: &Restored, arguments: &[&str]) -> Output {
@@ -56,6 +56,7 @@ async fn each_stored_document_is_read_with_all_of_its_fields() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_crash_is_recovered_and_the_race_goes_on() {
+    let _alone = MONGODB.lock().await;
     for release in RELEASES {
         let restored = Restored::from_dump(release, "hostel").await;
         let stored = snapshot(&restored).await;

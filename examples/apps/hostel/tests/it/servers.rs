@@ -6,7 +6,7 @@ use mongodb::bson::{Document, doc};
 use mongodb::{Client, Database};
 use test_support::{Data, MongoServer, Output, RedisServer, ReplicatedRedis, wait_until};
 
-use crate::command::{hostel, number, sound_reports, start};
+use crate::command::{MONGODB, hostel, number, sound_reports, start};
 
 /// A timeout far above anything that these tests wait for.
 const HANG: Duration = Duration::from_mins(1);
@@ -51,6 +51,7 @@ impl Scratch {
 
 #[test]
 fn chaos_holds_in_one_process_on_servers() {
+    let _alone = MONGODB.blocking_lock();
     let redis = RedisServer::start();
     let output = hostel(&on(&redis.url(), &[&SMALL[..], &["--json"]].concat()));
     assert!(number(&sound_reports(&output)[0]["audit"], "taken") > 20, "{output:?}");
@@ -59,6 +60,7 @@ fn chaos_holds_in_one_process_on_servers() {
 
 #[test]
 fn chaos_holds_with_processes_that_are_killed() {
+    let _alone = MONGODB.blocking_lock();
     let redis = RedisServer::start();
     let url = redis.url();
     let kill = ["--processes", "3", "--kill-every", "400ms", "--json"];
@@ -78,6 +80,7 @@ fn chaos_holds_with_processes_that_are_killed() {
 
 #[test]
 fn run_ends_when_visits_take_longer_than_the_time_between_kills() {
+    let _alone = MONGODB.blocking_lock();
     let redis = RedisServer::start();
     let race = ["--students", "6", "--processes", "2", "--payment-time", "200ms", "--json"];
     let kill = ["--kill-every", "10ms"];
@@ -92,6 +95,7 @@ fn run_ends_when_visits_take_longer_than_the_time_between_kills() {
 /// A process dies between paying and reserving, and at other critical steps.
 #[test]
 fn no_bed_is_lost_when_a_process_dies_after_a_step() {
+    let _alone = MONGODB.blocking_lock();
     let redis = RedisServer::start();
     let url = redis.url();
     let race = ["--students", "60", "--rooms", "3", "--processes", "2", "--json"];
@@ -109,6 +113,7 @@ fn no_bed_is_lost_when_a_process_dies_after_a_step() {
 
 #[test]
 fn no_bed_is_lost_when_redis_loses_its_data() {
+    let _alone = MONGODB.blocking_lock();
     let redis = RedisServer::start();
     let url = redis.url();
     let arguments = on(&url, &[&SMALL[..], &["--processes", "2", "--json"]].concat());
@@ -123,6 +128,7 @@ fn no_bed_is_lost_when_redis_loses_its_data() {
 
 #[test]
 fn no_bed_or_payment_is_lost_in_a_failover() {
+    let _alone = MONGODB.blocking_lock();
     let redis = ReplicatedRedis::start();
     let url = redis.url();
     let old = redis.primary();
@@ -136,6 +142,7 @@ fn no_bed_or_payment_is_lost_in_a_failover() {
 /// The whole run is killed and not restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_settles_what_a_killed_run_left() {
+    let _alone = MONGODB.lock().await;
     let redis = RedisServer::start();
     let url = redis.url();
     let scratch = Scratch::new("killed").await;
@@ -187,6 +194,7 @@ fn assert_sound(output: &Output) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_count_that_is_wrong_in_the_database_is_found() {
+    let _alone = MONGODB.lock().await;
     let redis = RedisServer::start();
     let url = redis.url();
     let scratch = Scratch::new("wrong").await;
@@ -206,6 +214,7 @@ async fn a_count_that_is_wrong_in_the_database_is_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_database_is_left_behind() {
+    let _alone = MONGODB.lock().await;
     let redis = RedisServer::start();
     let url = redis.url();
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
@@ -231,6 +240,7 @@ async fn no_database_is_left_behind() {
 
 #[test]
 fn the_greatest_seed_reaches_the_workers_and_the_next_run_wraps_around() {
+    let _alone = MONGODB.blocking_lock();
     let redis = RedisServer::start();
     let seed = u64::MAX.to_string();
     let race = ["--students", "6", "--processes", "2", "--runs", "2", "--seed", &seed, "--json"];
