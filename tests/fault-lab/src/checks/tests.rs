@@ -313,7 +313,7 @@ fn throughput_that_stays_away_is_found() {
 
 #[test]
 fn commit_that_hardly_gets_a_hot_lock_is_starved() {
-    let schedule = Schedule { beside: Some("536fc1cc".to_owned()), ..schedule() };
+    let schedule = Schedule { beside: Some("8110087e".to_owned()), ..schedule() };
     let is_starved = |sections: [usize; 3]| {
         let of = |(process, count)| vec![section(process, 1, 1, 2); count];
         check_shares(&history((0..).zip(sections).flat_map(of).collect()), &schedule).is_some()
