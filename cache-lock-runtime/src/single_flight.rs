@@ -12,28 +12,24 @@
 //! | no value, without `record` | 2: acquire, release |
 //! | no value, with `record` | 5: read, acquire, read again, write, release |
 
-use std::{any::TypeId, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
-
-use self::lead::FlightCall;
+use self::typed::fly;
+#[cfg(doc)]
+use crate::types::error::LockError;
 use crate::{
     api::manager::LockManager,
-    engine::{
-        flights::{FlightId, Position},
-        manager_core::Core,
-        protection, scope,
-    },
-    types::{error::LockError, fence::FencingToken, key::LockKey, options::Role},
-    util::clock::Instant,
+    types::{fence::FencingToken, key::LockKey},
 };
 
 mod error;
 #[cfg(feature = "serde")]
 mod handover;
 mod invalidate;
+mod join;
 mod lead;
 mod options;
 #[cfg(feature = "serde")]
 mod record;
+mod typed;
 mod within;
 #[cfg(feature = "serde")]
 mod write;
@@ -124,7 +120,7 @@ impl LockManager {
         K: Kind<T>,
         P: Failures<E>,
     {
-        fly::<T, E, K, P>(self.core(), key.into(), options, false, async |_| compute().await).await
+        fly(self.core(), key.into(), options, false, async |_| compute().await).await
     }
 
     /// Like [`single_flight`](Self::single_flight), but passes the lock's [`FencingToken`] to the
@@ -166,78 +162,6 @@ impl LockManager {
             let token = token.expect("a kind that is `Fenced` computes under its lock");
             compute(token).await
         };
-        fly::<T, E, K, P>(self.core(), key.into(), options, true, compute).await
-    }
-}
-
-async fn fly<T, E, K, P>(
-    manager: &Arc<Core>,
-    key: LockKey,
-    options: &SingleFlight<K, P>,
-    fenced: bool,
-    compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-) -> Result<T, SingleFlightError<E>>
-where
-    T: Clone + Send + Sync + 'static,
-    K: Kind<T>,
-    P: Failures<E>,
-{
-    protection::stop_if_dropped().await;
-
-    let started = Instant::now();
-    LockError::check_key(&key)?;
-
-    let plan = options.kind.plan()?;
-    let mut settings = manager
-        .prefixes
-        .refined(&key, &options.lock_options())
-        .resolve(&manager.defaults, fenced)?;
-    settings.role = Role::Flight { is_repeatable: options.is_repeatable };
-
-    let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
-    let is_locked_by_caller = !plan.local && scope::enclosing_on(manager.id, &id.key).is_some();
-    if is_locked_by_caller || within::is_nested(manager.id, &id) {
-        let cycle = scope::keys_from(manager.id, &id.key);
-        return Err(LockError::cycle(id.key, cycle).into());
-    }
-
-    // The driver's thread times the wait.
-    manager.start().map_err(|error| LockError::backend(&id.key, Duration::ZERO, error))?;
-
-    let mut deadline = started + settings.timeout;
-    let number = manager.flights.begin_call();
-    let call = FlightCall {
-        manager,
-        id: &id,
-        options,
-        plan,
-        started,
-        deadline,
-        settings,
-        error: PhantomData,
-    };
-
-    loop {
-        if call.is_refused() && !call.may_compute_alone() {
-            return Err(LockError::ShutDown.into());
-        }
-
-        let caller = manager.flights.join(&id, number);
-        let leader = match call.as_waiter(pin!(call.turn(&caller, deadline))).await {
-            Position::Lead(leader) => leader,
-            // This call began after the leader's request. Like any request, the next gets one attempt.
-            Position::Published(None) => {
-                deadline = deadline.max(manager.attempt_end(started, settings.expire));
-                continue;
-            }
-            Position::Published(outcome) => match call.accept(outcome) {
-                Some(outcome) => return outcome,
-                None => continue,
-            },
-            Position::ShutDown => return Err(LockError::ShutDown.into()),
-            Position::Late(trouble) => return Err(call.timed_out(trouble).into()),
-        };
-
-        return call.lead(leader, compute).await;
+        fly(self.core(), key.into(), options, true, compute).await
     }
 }

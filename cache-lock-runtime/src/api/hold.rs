@@ -40,7 +40,7 @@ pub fn hold<'a, G: Guards, F: Future>(
     guards: &'a G,
     body: Pin<&'a mut F>,
 ) -> impl Future<Output = Result<F::Output, LockError>> + use<'a, G, F> {
-    Hold { holder: Holder { guards, started: None }, body }
+    Hold { holder: Holder::new(guards), body }
 }
 
 /// Polls a body to completion, even if a lease is lost. Its acquisition has called `commit`.
@@ -51,7 +51,7 @@ pub fn hold_to_end<'a, G: Guards, F: Future>(
     guards: &'a G,
     body: Pin<&'a mut F>,
 ) -> impl Future<Output = F::Output> + use<'a, G, F> {
-    HoldToEnd { holder: Holder { guards, started: None }, body }
+    HoldToEnd { holder: Holder::new(guards), body }
 }
 
 struct Hold<'a, G: Guards, F> {
@@ -99,7 +99,7 @@ impl<G: Guards, F: Future> Future for HoldToEnd<'_, G, F> {
     }
 }
 
-fn poll_into<F: Future>(
+pub(crate) fn poll_into<F: Future>(
     value: &mut Option<F::Output>,
     body: &mut Pin<&mut F>,
     context: &mut Context<'_>,
@@ -111,9 +111,9 @@ fn poll_into<F: Future>(
 }
 
 /// Polls a body once.
-type Step<'a> = &'a mut dyn FnMut(&mut Context<'_>) -> Poll<()>;
+pub(crate) type Step<'a> = &'a mut dyn FnMut(&mut Context<'_>) -> Poll<()>;
 
-struct Holder<'a, G: Guards> {
+pub(crate) struct Holder<'a, G: Guards> {
     guards: &'a G,
     /// From the first poll until the body has ended or is cancelled.
     started: Option<Started<'a, G>>,
@@ -163,7 +163,15 @@ impl<'a> Mode<'a> {
 }
 
 impl<'a, G: Guards> Holder<'a, G> {
-    fn poll(&mut self, step: Step<'_>, context: &mut Context<'_>) -> Result<(), LockError> {
+    pub(crate) fn new(guards: &'a G) -> Self {
+        Self { guards, started: None }
+    }
+
+    pub(crate) fn poll(
+        &mut self,
+        step: Step<'_>,
+        context: &mut Context<'_>,
+    ) -> Result<(), LockError> {
         let guards = self.guards;
         let started = match &mut self.started {
             Some(started) => started,

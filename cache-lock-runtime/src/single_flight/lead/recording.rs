@@ -1,50 +1,74 @@
 //! Computes the value of a recorded flight under its lock, and records it.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
-use super::{FlightCall, hold_computation};
+use super::{Computed, FlightCall, Next, Outcome, Work};
 use crate::{
     api::{acquire, body::release, guard::UnfencedGuard},
-    engine::flights::{Audience, Leader, SharedValue},
+    engine::{
+        flights::{Audience, Leader, SharedValue},
+        protection::Protected,
+    },
     single_flight::{
-        error::SingleFlightError,
-        options::Failures,
         record::{Lookup, UNRECORDABLE, ValueRecord},
         write::Write,
     },
     store::values::Written,
-    types::{error::LockError, fence::FencingToken},
+    types::error::LockError,
     util::{log, throttle::Kind, warning::NOT_RECORDED},
 };
 
-impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_, T, E, K, P> {
-    /// `lookup` is the result of the read under the lock.
-    pub(super) async fn compute_and_record(
-        &self,
-        record: &ValueRecord<T>,
-        guard: UnfencedGuard,
-        lookup: Lookup<T>,
-        leader: Leader<'_>,
-        compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Result<T, SingleFlightError<E>> {
-        // Otherwise a dropped request would end during the write, and warn of it.
-        let _protected = guard.section.protect();
-        let before_computation = self.manager.flights.calls_so_far();
+/// A leader that computes a value for which there is no fresh record.
+pub(super) struct Recording<'a> {
+    /// Otherwise a dropped request would end during the write, and warn of it.
+    protected: Option<Protected>,
+    leader: Leader<'a>,
+    pub(super) guard: UnfencedGuard,
+    record: ValueRecord,
+    /// The result of the read under the lock.
+    lookup: Lookup,
+    before_computation: Audience,
+}
 
-        // An `await` in an arm of a `match` on this future would double the size of the caller's.
-        let computed = hold_computation(&guard, compute).await;
+/// A caller that computes a stale value again. All other callers have got the stale one.
+pub(super) struct Refresh {
+    protected: Option<Protected>,
+    pub(super) guard: UnfencedGuard,
+    record: ValueRecord,
+    lookup: Lookup,
+    stale: SharedValue,
+}
+
+impl<'a> FlightCall<'a> {
+    pub(super) fn begin_recording(
+        &self,
+        record: ValueRecord,
+        guard: UnfencedGuard,
+        lookup: Lookup,
+        leader: Leader<'a>,
+    ) -> Work<'a> {
+        let protected = guard.section.protect();
+        let before_computation = self.manager.flights.calls_so_far();
+        Work::Recording(Recording { protected, leader, guard, record, lookup, before_computation })
+    }
+
+    pub(super) async fn finish_recording(
+        &self,
+        recording: Recording<'a>,
+        computed: Result<Computed, LockError>,
+    ) -> Outcome {
+        let Recording { protected: _protected, leader, guard, record, lookup, before_computation } =
+            recording;
+
         let outcome = match computed {
-            Ok(Ok(value)) => match self.write_of(record, &value, &lookup) {
+            Ok(Ok(value)) => match self.write_of(&record, &value, &lookup) {
                 Some(write) => {
-                    return Ok(self.record(write, guard, leader, value, before_computation).await);
+                    self.record(write, guard, leader, &value, before_computation).await;
+                    return Ok(value);
                 }
                 None => Ok(leader.publish_value(value, before_computation)),
             },
-            Ok(Err(error)) => self.settle(leader, Err(error)),
-            Err(lost) => {
-                drop(leader);
-                Err(lost.into())
-            }
+            failed => self.settle(leader, failed),
         };
 
         release(guard).await;
@@ -57,17 +81,16 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
         &self,
         write: Write,
         guard: UnfencedGuard,
-        leader: Leader<'_>,
-        value: T,
+        mut leader: Leader<'a>,
+        value: &SharedValue,
         before_computation: Audience,
-    ) -> T {
+    ) {
         let before_write = self.manager.flights.calls_so_far();
         // A caller that got no value would repeat the work if the write is given up.
         let after_failure =
-            if self.options.is_repeatable { before_computation } else { Audience::Joined };
+            if self.request.is_repeatable { before_computation } else { Audience::Joined };
 
-        let value = Arc::new(value);
-        let publish = leader.publish_later(Arc::clone(&value) as SharedValue);
+        let publish = leader.publish_later(Arc::clone(value));
         let writing = write.start(guard, move |written| match written {
             Some(Written::Stored) => publish(before_write),
             Some(Written::Invalidated) => publish(before_computation),
@@ -75,17 +98,21 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
         });
 
         writing.finish().await;
-        Arc::unwrap_or_clone(value)
     }
 
     /// Returns the write of a value. If that cannot be recorded, work that must not be repeated
     /// records that it has run.
-    fn write_of(&self, record: &ValueRecord<T>, value: &T, lookup: &Lookup<T>) -> Option<Write> {
+    fn write_of(
+        &self,
+        record: &ValueRecord,
+        value: &SharedValue,
+        lookup: &Lookup,
+    ) -> Option<Write> {
         let text = self.text_of(record, value, lookup);
 
         // The lease is renewed meanwhile, so it is no limit if only this write fails. Work that may be
         // repeated is not worth keeping the lock for.
-        if self.options.is_repeatable {
+        if self.request.is_repeatable {
             return Some(self.write(record, text?, Duration::ZERO));
         }
         Some(self.write(
@@ -95,12 +122,17 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
         ))
     }
 
-    fn write(&self, record: &ValueRecord<T>, text: String, retry_for: Duration) -> Write {
+    fn write(&self, record: &ValueRecord, text: String, retry_for: Duration) -> Write {
         Write { name: self.record_name(), text, lifetime: record.lifetime(), retry_for }
     }
 
     /// Returns the text of a value's record, or logs why it has none.
-    fn text_of(&self, record: &ValueRecord<T>, value: &T, lookup: &Lookup<T>) -> Option<String> {
+    fn text_of(
+        &self,
+        record: &ValueRecord,
+        value: &SharedValue,
+        lookup: &Lookup,
+    ) -> Option<String> {
         let text = match lookup {
             Lookup::Unreadable(reason) => Err(format!(
                 "the existing record has another type or version ({reason}), and is left alone; set \
@@ -115,7 +147,7 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
     fn warn_of_value(&self, cause: &str) {
         let key = &self.id.key;
         let kind = Kind::named(NOT_RECORDED, "values that cannot be recorded");
-        let result = if self.options.is_repeatable { "compute it again" } else { "fail" };
+        let result = if self.request.is_repeatable { "compute it again" } else { "fail" };
 
         if self.manager.driver.warnings().admit(kind, key) {
             log::warn!(
@@ -125,29 +157,34 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
         }
     }
 
-    /// Recomputes a stale value, unless another caller is already doing so. All other callers get
-    /// the stale value.
-    pub(super) async fn refresh(
-        &self,
-        record: &ValueRecord<T>,
-        compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Option<T> {
+    /// Prepares to compute a stale value again, unless another caller is already doing so.
+    pub(super) async fn refresh(&self, record: &ValueRecord, stale: SharedValue) -> Next<'a> {
         // If a caller in this process is refreshing the value, this fails without a request.
-        let options = self.options.lock_options().timeout(Duration::ZERO);
+        let options = self.request.lock.timeout(Duration::ZERO);
         let key = self.id.key.clone();
-        let acquired = acquire::acquire(self.manager, key, &options, self.access()).await;
-        let guard = acquired.inspect_err(|error| self.warn_of_refresh(error)).ok()?;
-        let _protected = guard.section.protect();
-
-        let (value, text) = self.refresh_under(record, &guard, compute).await.unzip();
-        match text.flatten() {
-            // Without a write the stale value stays, so neither a retry nor a marker is needed.
-            Some(text) => {
-                self.write(record, text, Duration::ZERO).start(guard, drop).finish().await
+        let guard = match acquire::acquire(self.manager, key, &options, self.access()).await {
+            Ok(guard) => guard,
+            Err(error) => {
+                self.warn_of_refresh(&error);
+                return ControlFlow::Break(Ok(stale));
             }
-            None => drop(release(guard).await),
-        }
-        value
+        };
+        let protected = guard.section.protect();
+
+        let value = match self.read(record, Some(&guard)).await {
+            Ok(Lookup::Fresh(found)) => found.value,
+            Ok(lookup) => {
+                let refresh = Refresh { protected, guard, record: *record, lookup, stale };
+                return ControlFlow::Continue(Work::Refresh(refresh));
+            }
+            Err(error) => {
+                self.warn_of_read(&error);
+                stale
+            }
+        };
+
+        release(guard).await;
+        ControlFlow::Break(Ok(value))
     }
 
     /// On a full server, each call for a stale value fails in this way.
@@ -159,29 +196,33 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
         }
     }
 
-    /// Returns the recorded value if it is fresh. Otherwise it returns a new one, with its text.
-    async fn refresh_under(
+    /// Returns the new value, or the stale one if the computation has failed.
+    pub(super) async fn finish_refresh(
         &self,
-        record: &ValueRecord<T>,
-        guard: &UnfencedGuard,
-        compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
-    ) -> Option<(T, Option<String>)> {
-        let read = self.read(record, Some(guard)).await;
-        let lookup = read.inspect_err(|error| self.warn_of_read(error)).ok()?;
-        if let Lookup::Fresh(found) = lookup {
-            return Some((found.value, None));
-        }
+        refresh: Refresh,
+        computed: Result<Computed, LockError>,
+    ) -> SharedValue {
+        let Refresh { protected: _protected, guard, record, lookup, stale } = refresh;
 
-        // The loss of the lock has already been logged.
-        let computed = hold_computation(guard, compute).await.ok()?;
-        let Ok(value) = computed else {
-            if self.admit_warning("refreshes whose computation failed") {
-                log::warn!(key = %self.id.key, "recorded value not refreshed: the computation failed");
+        let (text, value) = match computed {
+            Ok(Ok(value)) => (self.text_of(&record, &value, &lookup), value),
+            Ok(Err(_)) => {
+                if self.admit_warning("refreshes whose computation failed") {
+                    log::warn!(key = %self.id.key, "recorded value not refreshed: the computation failed");
+                }
+                (None, stale)
             }
-            return None;
+            // The loss of the lock has already been logged.
+            Err(_) => (None, stale),
         };
 
-        let text = self.text_of(record, &value, &lookup);
-        Some((value, text))
+        match text {
+            // Without a write the stale value stays, so neither a retry nor a marker is needed.
+            Some(text) => {
+                self.write(&record, text, Duration::ZERO).start(guard, drop).finish().await
+            }
+            None => drop(release(guard).await),
+        }
+        value
     }
 }

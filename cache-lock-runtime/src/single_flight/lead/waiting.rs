@@ -13,7 +13,7 @@ use std::{
     task::Poll,
 };
 
-use super::FlightCall;
+use super::{FlightCall, Outcome};
 use crate::{
     api::guard::UnfencedGuard,
     driver::race,
@@ -21,24 +21,23 @@ use crate::{
     protocol::key_queue::Status,
     single_flight::{
         error::SingleFlightError,
-        options::Failures,
         record::{Found, Lookup, ValueRecord},
     },
     util::clock::Instant,
 };
 
 /// How a wait ends, unless the call fails or another leader publishes an outcome.
-pub(super) enum Waited<T> {
+pub(super) enum Waited {
     Lock(UnfencedGuard),
-    FreshValue(Found<T>),
+    FreshValue(Found),
 }
 
-impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_, T, E, K, P> {
+impl FlightCall<'_> {
     pub(super) async fn wait_for_lock_or_value(
         &self,
-        record: &ValueRecord<T>,
+        record: &ValueRecord,
         leader: &Leader<'_>,
-    ) -> ControlFlow<Result<T, SingleFlightError<E>>, Waited<T>> {
+    ) -> ControlFlow<Outcome, Waited> {
         let mut reading = pin!(leader.watched(self.read_at_hints(record, leader)));
         let mut acquiring = pin!(self.acquire(leader));
         let mut is_reading = true;
@@ -78,11 +77,7 @@ impl<T: Clone + Send + Sync + 'static, E, K: Copy, P: Failures<E>> FlightCall<'_
 
     /// Returns `None` once the last read has found no fresh value. A failed read decides nothing,
     /// since only the read under the lock permits a computation.
-    async fn read_at_hints(
-        &self,
-        record: &ValueRecord<T>,
-        leader: &Leader<'_>,
-    ) -> Option<Found<T>> {
+    async fn read_at_hints(&self, record: &ValueRecord, leader: &Leader<'_>) -> Option<Found> {
         // This is early enough for the value to reach the callers that wait behind this one.
         let last_read = self.deadline - self.settings.slack();
 
