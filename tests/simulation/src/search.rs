@@ -16,6 +16,25 @@ pub(crate) struct Search {
     pub(crate) threads: usize,
     pub(crate) mode: Mode,
     pub(crate) fail_fast: bool,
+    pub(crate) failing: Failing,
+}
+
+/// The rules whose violation fails a seed. Those of the others are only listed.
+#[derive(Clone, Copy)]
+pub(crate) enum Failing {
+    All,
+    AllButEstimates,
+    Only(Rule),
+}
+
+impl Failing {
+    fn includes(self, rule: Rule) -> bool {
+        match self {
+            Self::All => true,
+            Self::AllButEstimates => !rule.is_estimate(),
+            Self::Only(only) => rule == only,
+        }
+    }
 }
 
 impl Search {
@@ -51,13 +70,13 @@ impl Search {
                     None => arrived.extend([verdicts.recv().expect("each seed has a verdict")]),
                 }
             };
-            totals.add(&verdict);
+            totals.add(&verdict, self.failing);
 
             if !verdict.findings.violations.is_empty() {
-                print_failure(seed, &verdict)?;
-                if self.fail_fast {
-                    break;
-                }
+                print_violations(seed, &verdict, self.failing)?;
+            }
+            if self.fail_fast && totals.failed > 0 {
+                break;
             }
         }
 
@@ -66,10 +85,11 @@ impl Search {
     }
 }
 
-fn print_failure(seed: u64, verdict: &Verdict) -> io::Result<()> {
+fn print_violations(seed: u64, verdict: &Verdict, failing: Failing) -> io::Result<()> {
     let mut out = stdout();
     for (rule, detail) in &verdict.findings.violations {
-        writeln!(out, "VIOLATION in seed {seed}: {rule}\n  {detail}")?;
+        let label = if failing.includes(*rule) { "VIOLATION" } else { "LISTED" };
+        writeln!(out, "{label} in seed {seed}: {rule}\n  {detail}")?;
     }
 
     let plan = Plan::new(seed);
@@ -85,15 +105,23 @@ fn print_failure(seed: u64, verdict: &Verdict) -> io::Result<()> {
 struct Totals {
     seeds: usize,
     failed: usize,
+    /// The seeds whose violations are all only listed.
+    listed: usize,
     calls: usize,
     samples: BTreeMap<Rule, usize>,
     hash: DefaultHasher,
 }
 
 impl Totals {
-    fn add(&mut self, verdict: &Verdict) {
+    fn add(&mut self, verdict: &Verdict, failing: Failing) {
+        let violations = &verdict.findings.violations;
+        if violations.keys().any(|&rule| failing.includes(rule)) {
+            self.failed += 1;
+        } else if !violations.is_empty() {
+            self.listed += 1;
+        }
+
         self.seeds += 1;
-        self.failed += usize::from(!verdict.findings.violations.is_empty());
         self.calls += verdict.calls;
         self.hash.write_u64(verdict.hash);
 
@@ -109,7 +137,49 @@ impl Totals {
             writeln!(out, "{:>9}  {rule}", self.samples.get(&rule).unwrap_or(&0))?;
         }
 
-        writeln!(out, "\nseeds {}, failed {}, calls {}", self.seeds, self.failed, self.calls)?;
+        let Self { seeds, failed, listed, calls, .. } = self;
+        writeln!(out, "\nseeds {seeds}, failed {failed}, listed {listed}, calls {calls}")?;
         writeln!(out, "history {:016x}", self.hash.finish())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Failing, Rule, Totals, Verdict};
+
+    /// The numbers of failed and of listed seeds, after one seed that violates `rules`.
+    fn judged(rules: &[Rule], failing: Failing) -> (usize, usize) {
+        let mut verdict = Verdict::default();
+        for &rule in rules {
+            verdict.findings.check(rule, false, String::new);
+        }
+
+        let mut totals = Totals::default();
+        totals.add(&verdict, failing);
+        (totals.failed, totals.listed)
+    }
+
+    #[test]
+    fn every_rule_fails_a_fixed_seed() {
+        for rule in Rule::ALL {
+            assert_eq!(judged(&[rule], Failing::All), (1, 0), "{rule}");
+        }
+    }
+
+    #[test]
+    fn only_estimates_are_listed_on_a_fresh_seed() {
+        let fresh = |rules: &[Rule]| judged(rules, Failing::AllButEstimates);
+
+        assert_eq!(fresh(&[]), (0, 0));
+        assert_eq!(fresh(&[Rule::Turns]), (0, 1));
+        assert_eq!(fresh(&[Rule::Turns, Rule::Exclusion]), (1, 0));
+        assert_eq!(Rule::ALL.into_iter().filter(|&rule| fresh(&[rule]) == (0, 1)).count(), 10);
+    }
+
+    #[test]
+    fn each_rule_has_a_deliberate_bug() {
+        for rule in Rule::ALL {
+            assert!(include_str!("../README.md").contains(&format!("` | {rule} |")), "{rule}");
+        }
     }
 }

@@ -49,6 +49,7 @@ fn bad_arguments_are_explained() {
         ("--threads 0", "1..=256"),
         ("--seeds 0..2 --replay 1", "cannot be used with"),
         ("--seed 1", "--costs"),
+        ("--rule turns", "there is no such rule"),
     ] {
         let output = run(arguments);
         assert_eq!(output.status.code(), Some(2), "{arguments}");
