@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-CARGO_BUILD_WARNINGS=deny cargo hack clippy --package cache-lock --package cache-lock-runtime --feature-powerset --depth 3 --no-dev-deps
+CARGO_BUILD_WARNINGS=deny cargo hack clippy --package cache-lock --package cache-lock-runtime --feature-powerset --exclude-features heavy,replay --depth 3 --no-dev-deps
 
 # `test.sh --all` enables every feature, so it cannot run this test.
-cargo test --package cache-lock --test without_tls
+cargo test --package library-tests --test without_tls

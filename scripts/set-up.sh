@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what `scripts/test.sh` uses when it is run with the same arguments. That requires root
+# Installs the servers of the examples, or what a mode of `scripts/test.sh` uses. That requires root
 # and apt. Without them, this script lists what is missing. It fails only without Rust, a C23 compiler
 # or Redis, or if the variable CI is set.
 set -euo pipefail
@@ -7,10 +7,14 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=scripts/programs.sh
 . scripts/programs.sh
 
-usage() { echo "usage: scripts/set-up.sh [--all | --soak]   installs what scripts/test.sh uses in that mode"; }
+usage() {
+    echo "usage: scripts/set-up.sh                    installs Redis and MongoDB"
+    echo "       scripts/set-up.sh --quick            installs what plain scripts/test.sh uses"
+    echo "       scripts/set-up.sh --all | --soak     installs what scripts/test.sh uses in that mode"
+}
 mode=$*
 case $mode in
-"" | --all | --soak) ;;
+"" | --quick | --all | --soak) ;;
 -h | --help) usage && exit ;;
 *) usage >&2 && exit 2 ;;
 esac
@@ -82,16 +86,19 @@ fi
 
 wants cc build-essential gcc ""
 wants "$redis" redis-server redis redis
-wants openssl openssl openssl openssl
 
-# The tests check that redis-py's lock and ours exclude each other. Only Debian's own interpreter
-# sees Debian's package.
-python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
-    lacks redis-py python3-redis python3-redis ""
+if [ "$mode" != --quick ]; then
+    wants openssl openssl openssl openssl
 
-# Debian and Fedora have no MongoDB package.
-has_mongodb || from_conda mongodb mongodb=8 mongod
-has_mongodb || lacks_unpackaged mongod mongodb/brew/mongodb-community
+    # The tests check that redis-py's lock and ours exclude each other. Only Debian's own interpreter
+    # sees Debian's package.
+    python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
+        lacks redis-py python3-redis python3-redis ""
+
+    # Debian and Fedora have no MongoDB package.
+    has_mongodb || from_conda mongodb mongodb=8 mongod
+    has_mongodb || lacks_unpackaged mongod mongodb/brew/mongodb-community
+fi
 
 if [ "$mode" = --all ]; then
     if ! cargo fmt --version >/dev/null 2>&1 || ! cargo clippy --version >/dev/null 2>&1; then
@@ -108,7 +115,7 @@ if [ "$mode" = --all ]; then
     has actionlint || lacks_unpackaged actionlint actionlint
 fi
 
-if [ -n "$mode" ]; then
+if [ "$mode" = --all ] || [ "$mode" = --soak ]; then
     # The booking service's tests need a browser for its web page, and Prometheus for its metrics.
     if ! has chromium && ! has google-chrome; then
         lacks chromium chromium chromium google-chrome

@@ -17,7 +17,7 @@ fail() {
 
 tests() { # ARGUMENT...
     # shellcheck disable=SC2086 # Each word of SUITES is an argument.
-    cargo test --package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support} \
+    cargo test --package={cache-lock,cache-lock-cli,cache-lock-runtime,library-tests,test-support} \
         --all-features --tests --no-fail-fast -- ${SUITES:-} "$@" </dev/null
 }
 

@@ -3,6 +3,8 @@
 //! Use it through the `cache-lock` crate, which adds the attribute.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
+// The heavy tests share their files with the others.
+#![cfg_attr(all(test, not(feature = "heavy")), allow(dead_code, unused_imports))]
 
 mod api;
 mod combine;

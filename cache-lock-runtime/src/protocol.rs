@@ -17,7 +17,7 @@ mod permits;
 pub(crate) mod phase;
 mod rivals;
 mod tenure;
-#[cfg(all(test, feature = "redis"))]
+#[cfg(all(test, feature = "replay"))]
 pub(crate) mod view;
 mod wait_reason;
 mod waiter_queue;

@@ -2,4 +2,5 @@
 //! they need unpublished crates.
 
 mod damaged_input;
+#[cfg(feature = "replay")]
 mod replay;

@@ -1,7 +1,6 @@
 //! `combine`: one critical section for many callers.
 
 mod failures;
-#[cfg(feature = "serde")]
 mod fleet;
 mod groups;
 mod random;

@@ -10,7 +10,7 @@ use std::{
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use walkdir::{DirEntry, WalkDir};
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The attribute's copy of its page. A symlink would not do: Windows often checks one out as plain
 /// text, and GitHub does not show the page behind one.

@@ -22,7 +22,7 @@ use crate::common::{
 };
 
 simulated! {
-    [memory, redis]: each_form_ends_by_the_rules;
+    [memory, redis]: #[cfg(feature = "heavy")] each_form_ends_by_the_rules;
 }
 
 /// The lock is taken away, the call is dropped, or the manager shuts down, at this time.
@@ -84,7 +84,7 @@ const RULES: &[(&[Form], [Cell; 6])] = {
          [(Lost, Cut, 1500),       (Left, Cut, 1500),      (Lost, Cut, 1500),       (Lost, Cut, 2000),       (Left, Finished, 4000), (Left, Cut, 11_500)]),
         (&[Read, Cancel],
          [(Lost, Cut, 1500),       (Left, Cut, 1500),      (Lost, Cut, 1500),       (Lost, Cut, 2000),       (Left, Cut, 1500),      (Left, Cut, 1500)]),
-        (&[Finish, #[cfg(feature = "serde")] Fleet],
+        (&[Finish, Fleet],
          [(Lost, Cut, 1500),       (Left, Finished, 4000), (Lost, Cut, 2500),       (Lost, Cut, 3000),       (Left, Finished, 4000), (Left, Finished, 15_000)]),
         (&[OnLostFinish],
          [(Value, Finished, 1500), (Left, Cut, 2500),      (Value, Finished, 4000), (Value, Finished, 2000), (Left, Finished, 4000), (Left, Cut, 12_500)]),
@@ -96,6 +96,7 @@ const RULES: &[(&[Form], [Cell; 6])] = {
     ]
 };
 
+#[cfg(feature = "heavy")]
 async fn each_form_ends_by_the_rules(store: TestStore) {
     let mut cases = Vec::new();
     for (forms, row) in RULES {

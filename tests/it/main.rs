@@ -2,6 +2,12 @@
 //! on one server, on a cluster and on a quorum. Tests that need a process of their own have
 //! binaries beside this one, whose first lines say why.
 
+// The tests that a feature adds share their files with the others.
+#![cfg_attr(
+    not(all(feature = "heavy", feature = "cluster", feature = "quorum", feature = "tls")),
+    allow(dead_code, unused_imports, unused_macros)
+)]
+
 mod common;
 
 mod attribute;
@@ -20,11 +26,11 @@ mod overload;
 mod parity;
 mod progress;
 mod recipes;
+mod sale;
 mod servers;
 mod sets;
 mod shared;
 mod simulation;
-#[cfg(feature = "serde")]
 mod single_flight;
 mod stored;
 mod tickets;

@@ -3,7 +3,6 @@
 mod age;
 mod enter;
 mod extremes;
-#[cfg(feature = "serde")]
 mod floods;
 mod force_release;
 mod input;
@@ -11,7 +10,6 @@ mod key_parts;
 mod label;
 mod limits;
 mod losses;
-#[cfg(feature = "metrics")]
 mod metrics;
 mod namespace;
 mod observed;

@@ -4,6 +4,8 @@
 //! outcome depends on a round trip. At most one call waits for each key, since the order among
 //! managers is not promised.
 
+#![cfg(feature = "heavy")]
+
 use std::{env, time::Duration};
 
 use cache_lock::{LockError, LockGuard, LockManager, LockOptions, LockSet, SharedGuard};

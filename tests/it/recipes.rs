@@ -3,12 +3,9 @@
 mod hold_at_least;
 mod kinds;
 mod leader;
-#[cfg(feature = "serde")]
 mod nightly;
-#[cfg(feature = "serde")]
 mod payment;
 mod readme;
-#[cfg(feature = "serde")]
 mod shared_work;
 mod sweep;
 mod tickets;

@@ -4,7 +4,9 @@
 mod access;
 #[cfg(feature = "tls")]
 mod certificates;
+#[cfg(feature = "cluster")]
 mod cluster;
+#[cfg(feature = "cluster")]
 mod cluster_slots;
 mod credentials;
 mod deployed;
@@ -17,13 +19,13 @@ mod memory_store;
 #[cfg(target_os = "linux")]
 mod network;
 mod probe;
+#[cfg(feature = "quorum")]
 mod quorum;
 mod secrets;
 mod sentinel;
 mod sentinel_pause;
 mod sentinel_planned;
 mod sentinel_reports;
-#[cfg(feature = "serde")]
 mod sentinel_writes;
 mod sharding;
 #[cfg(feature = "tls")]

@@ -69,6 +69,7 @@ async fn silent_network_holds_back_close() {
     eventually("the connection is closed", || clients() == before).await;
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn simulated_run_repeats() {
     let [first, second] = [(); 2].map(|()| {

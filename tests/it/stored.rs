@@ -4,17 +4,14 @@
 //! The records and bytes in these tests are those that releases have written. If a test fails, fix
 //! the library or add a migration, and leave the stored form as it is.
 
-#[cfg(feature = "serde")]
 mod fleet_groups;
-#[cfg(feature = "serde")]
 mod flight_marks;
 mod labels;
 mod locks;
 mod namespaces;
-#[cfg(feature = "serde")]
 mod options;
+#[cfg(feature = "quorum")]
 mod quorum;
-#[cfg(feature = "serde")]
 mod recorded_values;
 mod shares;
 mod tickets;

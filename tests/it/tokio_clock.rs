@@ -27,6 +27,7 @@ fn assert_misuse<T>(result: Result<T, LockError>, advice: &str) {
     assert!(source.to_string().contains(advice), "{source}");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(start_paused = true)]
 async fn lease_is_renewed_while_another_manager_waits_for_an_hour() {
     let _clock = use_tokio_clock();
@@ -43,6 +44,7 @@ async fn lease_is_renewed_while_another_manager_waits_for_an_hour() {
     assert!(!held.is_lost());
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(start_paused = true)]
 async fn lock_delay_follows_paused_clock() {
     let _clock = use_tokio_clock();

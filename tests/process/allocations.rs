@@ -1,7 +1,7 @@
 //! Counts the allocations of a lock. This is a separate binary because it replaces the global
 //! allocator. Allocations on other threads are not counted.
 
-#[cfg(all(feature = "redis", feature = "serde", target_os = "linux"))]
+#[cfg(all(feature = "heavy", target_os = "linux"))]
 #[path = "allocations/leaks.rs"]
 mod leaks;
 

@@ -1,6 +1,6 @@
-//! A build without TLS refuses a TLS address. This is a separate binary so that
-//! `scripts/test.sh --soak` can build it without the TLS features.
-#![cfg(all(feature = "redis", not(feature = "tls-no-provider")))]
+//! A build without TLS refuses a TLS address. This is a separate binary so that it is quick to build
+//! without the TLS features, which `scripts/test.sh --all` enables.
+#![cfg(not(feature = "tls-no-provider"))]
 
 use cache_lock::LockManager;
 use redis::{ConnectionAddr, IntoConnectionInfo as _};

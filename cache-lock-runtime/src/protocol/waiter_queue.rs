@@ -196,7 +196,7 @@ impl WaiterQueue {
             && self.by_wait_deadline.first().is_none_or(|&(earliest, _)| earliest > until)
     }
 
-    #[cfg(all(test, feature = "redis"))]
+    #[cfg(all(test, feature = "replay"))]
     pub(super) fn replace_front(&mut self, waiter: &Arc<Waiter>) {
         if let Some(front) = &mut self.front {
             debug_assert_eq!(waiter.wait_deadline, front.wait_deadline);

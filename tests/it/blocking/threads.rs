@@ -139,6 +139,7 @@ fn call_leaves_an_unpark_to_its_caller() {
 
 /// The search runs no threads. Hand-offs that each took over 120 ms would add up to the minute after
 /// which `wait_until` reports a hang.
+#[cfg(feature = "heavy")]
 #[test]
 fn waiting_thread_resumes_when_the_lock_is_released() {
     const HAND_OFFS: usize = 500;

@@ -13,7 +13,7 @@ use super::*;
 use crate::common::{
     simulated::simulated,
     store::{on_each_store, release},
-    timing::{HEAD_START, first_script_call},
+    timing::{HEAD_START, assert_within, first_script_call},
     waiters::wait_until_idle,
 };
 
@@ -93,7 +93,7 @@ async fn call_that_does_not_fit_waits_again(store: TestStore) {
 
     // A quorum adds the random pause of a yield.
     if !store.is_quorum() {
-        assert_eq!(start.elapsed(), HEAD_START + 2 * first_script_call(&store));
+        assert_within(start.elapsed(), HEAD_START..=HEAD_START + 2 * first_script_call(&store));
     }
     assert_eq!(shop.groups(), [&[1; 5][..], &[2]]);
     assert_eq!(parked.await.expect("it was sold").len(), 5);

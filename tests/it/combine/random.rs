@@ -1,5 +1,7 @@
 //! Random cancellations, timeouts, errors and panics. `COMBINE_SEED` repeats a run's plan.
 
+#![cfg(feature = "heavy")]
+
 use std::{
     collections::HashSet,
     panic::resume_unwind,

@@ -40,7 +40,8 @@ pub(crate) fn simulate_for(limit: Duration, test: Pin<Box<dyn Future<Output = ()
 ///
 /// The functions after `alone:` take no argument, and start their own servers. The others take a
 /// `TestStore`, and follow `each_store:`, `with_requests:` (not in memory), `without_quorum:`, or a
-/// list such as `[memory, redis]:`. A semicolon ends each group.
+/// list such as `[memory, redis]:`. A semicolon ends each group. The attributes before a function's
+/// name apply to its tests.
 macro_rules! simulated {
     (@ alone $test:ident) => {
         #[test]
@@ -58,21 +59,20 @@ macro_rules! simulated {
         crate::common::simulated::simulated!(@ [memory, redis, cluster] $test);
     };
     (@ [$($store:ident),+] $test:ident) => {
-        // `scripts/test.sh` selects the stores by their modules.
         mod $test {
-            $(mod $store {
+            $(crate::common::store::if_selected! { $store: mod $store {
                 use crate::common::{simulated::simulate, store::TestStore};
 
                 #[test]
                 fn test() {
                     simulate(async { super::super::super::$test(TestStore::$store()).await });
                 }
-            })+
+            }})+
         }
     };
-    ($($stores:tt: $($test:ident),+;)+) => {
+    ($($stores:tt: $($(#[$mark:meta])* $test:ident),+;)+) => {
         mod simulated {
-            $($(crate::common::simulated::simulated!(@ $stores $test);)+)+
+            $($($(#[$mark])* crate::common::simulated::simulated!(@ $stores $test);)+)+
         }
     };
 }

@@ -180,16 +180,35 @@ pub(crate) async fn guarded<F: Future>(test: F) -> F::Output {
     tokio::time::timeout(Duration::from_mins(1), test).await.expect("the test does not hang")
 }
 
+/// Keeps an item if the tests of that store are selected.
+macro_rules! if_selected {
+    (cluster: $item:item) => {
+        #[cfg(feature = "cluster")]
+        $item
+    };
+    (quorum: $item:item) => {
+        #[cfg(feature = "quorum")]
+        $item
+    };
+    ($store:ident: $item:item) => {
+        $item
+    };
+}
+pub(crate) use if_selected;
+
 /// Makes a module with a test of each function, on the store of that name: `async fn(TestStore)`.
+///
+/// In all these macros, the attributes before a function's name apply to its tests.
 macro_rules! on_store {
-    ($store:ident: $($test:ident),+) => {
-        mod $store {
-            $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    ($store:ident: $($(#[$mark:meta])* $test:ident),+ $(,)?) => {
+        crate::common::store::if_selected! { $store: mod $store {
+            $($(#[$mark])*
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $test() {
                 use crate::common::store::{TestStore, guarded};
                 guarded(super::$test(TestStore::$store())).await;
             })+
-        }
+        }}
     };
 }
 pub(crate) use on_store;
@@ -198,40 +217,52 @@ pub(crate) use on_store;
 /// `with_requests:` are left out in memory, where no request is ever in flight. Those after
 /// `without_quorum:` need a feature that a quorum lacks.
 macro_rules! on_each_store {
-    ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)? $(; without_quorum: $($other:ident),+ $(,)?)?) => {
-        crate::common::store::on_store!(memory: $($test),+ $($(, $other)+)?);
-        crate::common::store::on_store!(redis: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
-        crate::common::store::on_store!(cluster: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
-        crate::common::store::on_store!(quorum: $($test),+ $($(, $remote)+)?);
+    (
+        $($(#[$t:meta])* $test:ident),+ $(,)?
+        $(; with_requests: $($(#[$r:meta])* $remote:ident),+ $(,)?)?
+        $(; without_quorum: $($(#[$o:meta])* $other:ident),+ $(,)?)?
+    ) => {
+        crate::common::store::on_each_store_but_quorum! {
+            $($(#[$t])* $test,)+ $($($(#[$o])* $other,)+)?
+            $(; with_requests: $($(#[$r])* $remote),+)?
+        }
+        crate::common::store::on_store!(quorum: $($(#[$t])* $test,)+ $($($(#[$r])* $remote,)+)?);
     };
 }
 pub(crate) use on_each_store;
 
 /// Like `on_each_store!`, for the tests of a feature that a quorum lacks.
 macro_rules! on_each_store_but_quorum {
-    ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)?) => {
-        crate::common::store::on_store!(memory: $($test),+);
-        crate::common::store::on_store!(redis: $($test),+ $($(, $remote)+)?);
-        crate::common::store::on_store!(cluster: $($test),+ $($(, $remote)+)?);
+    (
+        $($(#[$t:meta])* $test:ident),+ $(,)?
+        $(; with_requests: $($(#[$r:meta])* $remote:ident),+ $(,)?)?
+    ) => {
+        crate::common::store::on_store!(memory: $($(#[$t])* $test),+);
+        crate::common::store::on_store!(redis: $($(#[$t])* $test,)+ $($($(#[$r])* $remote,)+)?);
+        crate::common::store::on_store!(cluster: $($(#[$t])* $test,)+ $($($(#[$r])* $remote,)+)?);
     };
 }
 pub(crate) use on_each_store_but_quorum;
 
 /// Makes a test of each function, for each store: `fn(TestStore)`.
 macro_rules! on_each_store_outside_of_tokio {
-    (@ $store:ident: $($test:ident),+) => {
-        mod $store {
-            $(#[test]
+    (@ $store:ident: $($(#[$mark:meta])* $test:ident,)+) => {
+        crate::common::store::if_selected! { $store: mod $store {
+            $($(#[$mark])*
+            #[test]
             fn $test() {
                 super::$test(crate::common::store::TestStore::$store());
             })+
-        }
+        }}
     };
-    ($($test:ident),+ $(,)? $(; without_quorum: $($other:ident),+ $(,)?)?) => {
-        on_each_store_outside_of_tokio!(@ memory: $($test),+ $($(, $other)+)?);
-        on_each_store_outside_of_tokio!(@ redis: $($test),+ $($(, $other)+)?);
-        on_each_store_outside_of_tokio!(@ cluster: $($test),+ $($(, $other)+)?);
-        on_each_store_outside_of_tokio!(@ quorum: $($test),+);
+    (
+        $($(#[$t:meta])* $test:ident),+ $(,)?
+        $(; without_quorum: $($(#[$o:meta])* $other:ident),+ $(,)?)?
+    ) => {
+        on_each_store_outside_of_tokio!(@ memory: $($(#[$t])* $test,)+ $($($(#[$o])* $other,)+)?);
+        on_each_store_outside_of_tokio!(@ redis: $($(#[$t])* $test,)+ $($($(#[$o])* $other,)+)?);
+        on_each_store_outside_of_tokio!(@ cluster: $($(#[$t])* $test,)+ $($($(#[$o])* $other,)+)?);
+        on_each_store_outside_of_tokio!(@ quorum: $($(#[$t])* $test,)+);
     };
 }
 pub(crate) use on_each_store_outside_of_tokio;

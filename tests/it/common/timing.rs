@@ -68,7 +68,13 @@ pub(crate) fn assert_within(time: Duration, range: RangeInclusive<Duration>) {
     assert!(range.contains(&time), "{time:?} is not within {range:?}");
 }
 
-/// The time that the first call of a script takes. The server replies `NOSCRIPT`, and the manager
+/// For a time that depends on the number of round trips, so that saving one fails no test.
+#[track_caller]
+pub(crate) fn assert_at_most(time: Duration, limit: Duration) {
+    assert!(time <= limit, "{time:?} is more than {limit:?}");
+}
+
+/// The longest time that the first call of a script takes. The server replies `NOSCRIPT`, and the manager
 /// then sends the source.
 pub(crate) fn first_script_call(store: &TestStore) -> Duration {
     2 * round_trip(store)

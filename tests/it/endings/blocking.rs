@@ -1,6 +1,8 @@
 //! The forms that block a thread, and so cannot run on the simulated clock. Nothing cuts their body off.
 //! It waits at a gate, so that the order of events replaces the times.
 
+#![cfg(feature = "heavy")]
+
 use std::sync::mpsc;
 
 use cache_lock::{LockError, LockManager, LockOptions, cache_lock, finish_bodies};

@@ -30,7 +30,6 @@ pub(super) enum Form {
     Finish,
     OnLostFinish,
     Combine,
-    #[cfg(feature = "serde")]
     Fleet,
     Flight,
     Lead,
@@ -88,7 +87,6 @@ impl Job {
                 Form::Finish => self.finish().await,
                 Form::OnLostFinish => self.on_lost_finish().await,
                 Form::Combine => self.combine(vec![1]).await.map(drop),
-                #[cfg(feature = "serde")]
                 Form::Fleet => self.fleet(vec![1]).await.map(drop),
                 Form::Flight => self.flight().await,
                 Form::Lead => self.lead().await,
@@ -160,7 +158,6 @@ impl Job {
         self.work().await.map(|()| items)
     }
 
-    #[cfg(feature = "serde")]
     #[cache_lock(prefix = "job", key = "{self.number}", combine = items, fleet = "endings", with = self.locks, options = self.options)]
     async fn fleet(#[lock_shared] self: Arc<Self>, items: Vec<u8>) -> Result<Vec<u8>, LockError> {
         self.work().await.map(|()| items)

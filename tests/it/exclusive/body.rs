@@ -23,7 +23,7 @@ use crate::common::{
 
 simulated! {
     alone:
-        release_that_fails_leaves_outcome_alone,
+        #[cfg(feature = "heavy")] release_that_fails_leaves_outcome_alone,
         lock_or_its_manager_decides_whether_release_is_waited_for;
     each_store:
         value_of_body_that_was_late_is_returned,
@@ -62,6 +62,7 @@ async fn run_without_release<T>(
     locks.run("job", &PATIENT, body).await
 }
 
+#[cfg(feature = "heavy")]
 async fn release_that_fails_leaves_outcome_alone() {
     for fate in [Fate::Killed, Fate::Frozen] {
         for background in [false, true] {

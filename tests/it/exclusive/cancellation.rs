@@ -31,7 +31,7 @@ on_each_store! {
     cancelled_release_of_several_locks_leaves_nothing,
     cancelled_extend_leaves_nothing,
     cancelled_lost_leaves_nothing,
-    cancelled_run_with_body_that_ends_leaves_nothing,
+    #[cfg(feature = "heavy")] cancelled_run_with_body_that_ends_leaves_nothing,
     cancelled_run_with_body_that_never_ends_leaves_nothing;
     without_quorum:
     cancelled_adoption_leaves_nothing,
@@ -255,6 +255,7 @@ impl Drop for DropsInside<'_> {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn cancelled_run_with_body_that_ends_leaves_nothing(store: TestStore) {
     let locks = warm(&store).await;
     at_every_poll(async |cut| {

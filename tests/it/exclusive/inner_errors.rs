@@ -259,7 +259,6 @@ async fn failure_of_a_guard_counts_inside_a_body() {
 }
 
 /// A caller that times out behind a flight gets the last failure of its leader.
-#[cfg(feature = "serde")]
 #[test]
 fn caller_behind_a_flight_does_not_inherit_the_body_of_its_leader() {
     crate::common::simulated::simulate(async {

@@ -14,10 +14,10 @@ use crate::common::{
 
 simulated! {
     alone:
-        exact_key_and_set_nx_exclude_each_other,
+        #[cfg(feature = "heavy")] exact_key_and_set_nx_exclude_each_other,
         key_that_repeats_the_namespace_is_reported_once,
-        old_holder_brings_no_advice_to_change_the_key,
-        exact_keys_are_left_out_of_the_lock_order;
+        #[cfg(feature = "heavy")] old_holder_brings_no_advice_to_change_the_key,
+        #[cfg(feature = "heavy")] exact_keys_are_left_out_of_the_lock_order;
     each_store:
         unfenced_try_does_not_wait_and_leaves_no_record,
         endless_max_hold_ends_the_advice_to_set_one;
@@ -39,6 +39,7 @@ async fn key_of_template(shop: &str, payment: &str) -> Result<String, LockError>
     Ok(lock.key().to_string())
 }
 
+#[cfg(feature = "heavy")]
 async fn exact_key_and_set_nx_exclude_each_other() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
@@ -121,6 +122,7 @@ async fn key_that_repeats_the_namespace_is_reported_once() {
     assert!(warning.message().contains("`lock:lock:shop_17_pay_9`"));
 }
 
+#[cfg(feature = "heavy")]
 async fn old_holder_brings_no_advice_to_change_the_key() {
     let server = RedisServer::start();
     let _entered = LockManager::connect(&server.url()).await.expect("the server runs").enter();
@@ -133,6 +135,7 @@ async fn old_holder_brings_no_advice_to_change_the_key() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn exact_keys_are_left_out_of_the_lock_order() {
     let log = Log::record();
     let locks = LockManager::builder().strict().in_memory(MemoryStore::new()).expect("it is valid");

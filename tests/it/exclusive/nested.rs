@@ -179,6 +179,7 @@ async fn catch_unwind<F: Future>(future: AssertUnwindSafe<F>) -> std::thread::Re
     .await
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test]
 async fn full_table_of_lock_orders_is_logged_once() {
     let (log, locks) = (Log::record(), LockManager::in_memory());

@@ -119,6 +119,7 @@ async fn frozen_holder_knows_that_it_is_late() {
     guard.release().await.expect("the child left it alone");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test]
 async fn many_processes_take_turns() {
     let (server, dir) = (RedisServer::start(), TempDir::new("hammer"));

@@ -17,17 +17,17 @@ use crate::common::{
 
 simulated! {
     alone:
-        user_without_channels_takes_turns,
+        #[cfg(feature = "heavy")] user_without_channels_takes_turns,
         server_with_resp2_only_takes_turns,
         user_that_may_only_subscribe_takes_turns,
         user_that_may_only_publish_takes_turns,
         user_with_channels_gets_pushes,
-        fleet_of_both_kinds_takes_turns,
+        #[cfg(feature = "heavy")] fleet_of_both_kinds_takes_turns,
         waiter_without_pushes_gets_turns_beside_two_with_them,
-        waiter_with_pushes_gets_turns_beside_one_without_them,
+        #[cfg(feature = "heavy")] waiter_with_pushes_gets_turns_beside_one_without_them,
         waiter_whose_rights_are_given_while_it_waits_gets_its_turn,
         user_without_lists_takes_turns,
-        no_script_ends_half_done,
+        #[cfg(feature = "heavy")] no_script_ends_half_done,
         closed_connections_do_not_downgrade_a_server,
         waiter_gets_lock_though_its_pass_was_never_sent;
 }
@@ -100,6 +100,7 @@ async fn takes_turns(server: &RedisServer, url: &str) {
     assert_eq!(warnings(&log, server.port()), 2, "one for each manager");
 }
 
+#[cfg(feature = "heavy")]
 async fn user_without_channels_takes_turns() {
     for more in ["", "+subscribe +publish"] {
         let server = limited(more);
@@ -144,6 +145,7 @@ async fn user_with_channels_gets_pushes() {
 }
 
 /// One manager has pushes. The other cannot subscribe, cannot publish, or both.
+#[cfg(feature = "heavy")]
 async fn fleet_of_both_kinds_takes_turns() {
     for more in ["", "&cl2:* +subscribe", "&cl2:* +publish"] {
         let server = limited(more);
@@ -186,6 +188,7 @@ async fn waiter_without_pushes_gets_turns_beside_two_with_them() {
 }
 
 /// The reverse case: the owner tokens of the manager without pushes show that it cannot publish.
+#[cfg(feature = "heavy")]
 async fn waiter_with_pushes_gets_turns_beside_one_without_them() {
     let server = limited("");
     let polling = manager(&server.url_of_user("app")).await;
@@ -366,6 +369,7 @@ fn without_lists() -> String {
 /// A right is revoked while others wait. No script stops halfway, so the lock is either free or
 /// handed off, and never stays taken until its lease expires. (A release that may not read the lock
 /// does nothing.)
+#[cfg(feature = "heavy")]
 async fn no_script_ends_half_done() {
     for taken in [
         "-set", "-pttl", "-pexpire", "-del", "-time", "-publish", "-zadd", "-zscore", "-zrange",

@@ -15,11 +15,11 @@ use crate::common::{
 
 simulated! {
     alone:
-        distant_process_waits_for_at_most_two_long_sections,
-        set_without_a_rival_is_not_refused_during_its_own_yields,
+        #[cfg(feature = "heavy")] distant_process_waits_for_at_most_two_long_sections,
+        #[cfg(feature = "heavy")] set_without_a_rival_is_not_refused_during_its_own_yields,
         set_keeps_its_position_during_a_yield,
         poller_gets_a_lock_of_a_set_that_is_tried_in_a_loop;
-    [memory, redis]: rival_of_a_task_in_a_loop_gets_its_turn;
+    [memory, redis]: #[cfg(feature = "heavy")] rival_of_a_task_in_a_loop_gets_its_turn;
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +95,7 @@ impl Load {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn distant_process_waits_for_at_most_two_long_sections() {
     for (kind, of_visitor) in [
         (Kind::Plain, Kind::Plain),
@@ -118,6 +119,7 @@ async fn distant_process_waits_for_at_most_two_long_sections() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn rival_of_a_task_in_a_loop_gets_its_turn(store: TestStore) {
     for (kind, tasks, of_visitor) in [
         (Kind::Plain, 1, Kind::Plain),
@@ -138,6 +140,7 @@ async fn rival_of_a_task_in_a_loop_gets_its_turn(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn set_without_a_rival_is_not_refused_during_its_own_yields() {
     let server = RedisServer::builder().user("polling", "word", "~* +@all -@pubsub").start();
 

@@ -14,12 +14,12 @@ use crate::common::{
 
 simulated! {
     alone:
-        lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout,
-        longer_turns_add_no_long_body_to_a_round_of_near_managers,
-        longer_turns_add_no_long_body_to_a_round_of_many_distant_managers,
-        one_slow_section_makes_no_caller_of_its_process_time_out,
-        slow_first_section_makes_no_caller_of_its_process_time_out,
-        near_manager_keeps_its_share_beside_distant_ones,
+        #[cfg(feature = "heavy")] lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout,
+        #[cfg(feature = "heavy")] longer_turns_add_no_long_body_to_a_round_of_near_managers,
+        #[cfg(feature = "heavy")] longer_turns_add_no_long_body_to_a_round_of_many_distant_managers,
+        #[cfg(feature = "heavy")] one_slow_section_makes_no_caller_of_its_process_time_out,
+        #[cfg(feature = "heavy")] slow_first_section_makes_no_caller_of_its_process_time_out,
+        #[cfg(feature = "heavy")] near_manager_keeps_its_share_beside_distant_ones,
         distant_queue_without_pushes_serves_its_callers_and_lets_pollers_in;
 }
 
@@ -70,6 +70,7 @@ async fn beside<T>(load: impl Future<Output = T>, test: impl Future<Output = ()>
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout() {
     let server = server();
     let busy = join_all((0..24).map(|_| Process::connect(&server, "pushes", ms(20)))).await;
@@ -121,6 +122,7 @@ impl MixedLoad {
 }
 
 /// About a quarter of the calls meet a round that outlasts their timeout in any case.
+#[cfg(feature = "heavy")]
 async fn longer_turns_add_no_long_body_to_a_round_of_near_managers() {
     let bodies = [ms(20), ms(200)];
     let load = MixedLoad { managers: 3, callers: 3, round_trip: ROUND_TRIP, bodies };
@@ -129,6 +131,7 @@ async fn longer_turns_add_no_long_body_to_a_round_of_near_managers() {
     assert!(refused <= 35, "{refused} calls were refused");
 }
 
+#[cfg(feature = "heavy")]
 async fn longer_turns_add_no_long_body_to_a_round_of_many_distant_managers() {
     let bodies = [ms(2), ms(100)];
     let load = MixedLoad { managers: 16, callers: 4, round_trip: ms(20), bodies };
@@ -153,15 +156,18 @@ async fn run_with_slow_section(number: u32) {
     assert!(all[0].sections.get() > number + 16, "each caller has had a section since");
 }
 
+#[cfg(feature = "heavy")]
 async fn one_slow_section_makes_no_caller_of_its_process_time_out() {
     run_with_slow_section(100).await;
 }
 
 /// A first section is often slow, since it opens connections and fills caches.
+#[cfg(feature = "heavy")]
 async fn slow_first_section_makes_no_caller_of_its_process_time_out() {
     run_with_slow_section(0).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn near_manager_keeps_its_share_beside_distant_ones() {
     let server = server();
     let round_trips = [ROUND_TRIP, ms(20), ms(20)];

@@ -76,11 +76,13 @@ fn assert_fair(processes: usize) {
     assert!(counts.values().map(share).all(|share| (0.8..1.2).contains(&share)), "{counts:?}");
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn two_processes_take_turns_and_have_their_shares() {
     assert_fair(2);
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn four_processes_take_turns_and_have_their_shares() {
     assert_fair(4);

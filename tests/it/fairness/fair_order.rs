@@ -19,7 +19,7 @@ simulated! {
     without_quorum:
         next_caller_does_not_inherit_place_of_dropped_one,
         next_caller_does_not_inherit_place_of_timed_out_one,
-        short_sections_are_served_by_arrival,
+        #[cfg(feature = "heavy")] short_sections_are_served_by_arrival,
         first_contention_of_a_manager_keeps_the_order,
         fair_with_hold_at_least_warns_once;
 }
@@ -91,6 +91,7 @@ async fn first_contention_of_a_manager_keeps_the_order(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn short_sections_are_served_by_arrival(store: TestStore) {
     let managers = [store.manager().await, store.manager().await, store.manager().await];
     let holder = managers[0].acquire("room", &FAIR).await.expect("free");

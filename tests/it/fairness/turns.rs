@@ -1,5 +1,7 @@
 //! Four processes contend for one lock. The fault lab does the same under faults.
 
+#![cfg(feature = "heavy")]
+
 use std::time::Duration;
 
 use test_support::{LONG_LEASE, RedisServer};

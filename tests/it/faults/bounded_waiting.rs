@@ -24,7 +24,7 @@ simulated! {
     alone:
         slow_set_ends_within_timeout_and_two_attempts,
         contention_needs_recent_response,
-        call_after_a_yield_is_not_refused_as_contended;
+        #[cfg(feature = "heavy")] call_after_a_yield_is_not_refused_as_contended;
 }
 
 /// The keys share a hash tag, so that a cluster has them on one node.
@@ -182,6 +182,7 @@ async fn contention_needs_recent_response() {
 }
 
 /// A manager without pushes yields after each section of this length.
+#[cfg(feature = "heavy")]
 async fn call_after_a_yield_is_not_refused_as_contended() {
     const SECTION: Duration = ms(100);
 

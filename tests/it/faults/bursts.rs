@@ -32,15 +32,15 @@ use crate::common::{
 simulated! {
     alone:
         set_whose_reply_is_lost_is_taken_back_by_one_request,
-        timeout_before_request_is_sent_is_reported_as_such,
-        lock_whose_pass_was_not_sent_is_released,
-        releases_wait_their_turn_in_backlog,
+        #[cfg(feature = "heavy")] timeout_before_request_is_sent_is_reported_as_such,
+        #[cfg(feature = "heavy")] lock_whose_pass_was_not_sent_is_released,
+        #[cfg(feature = "heavy")] releases_wait_their_turn_in_backlog,
         slow_server_gets_one_request,
         slow_server_gets_one_request_for_short_lease,
         slow_server_gets_one_release_of_dropped_guard,
         slow_server_gets_one_background_release,
         waiters_of_slow_server_send_no_more_requests_than_others,
-        future_is_dropped_at_any_point_of_backlog,
+        #[cfg(feature = "heavy")] future_is_dropped_at_any_point_of_backlog,
         forbidden_key_holds_up_no_other_release;
 }
 
@@ -78,6 +78,7 @@ fn requested_released_forgotten(server: &RedisServer) -> [u64; 3] {
     [server.calls("time"), server.calls("del"), server.calls("zrem")]
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn free_keys_of_burst_cost_one_request_each() {
     const KEYS: usize = 20_000;
@@ -102,6 +103,7 @@ async fn free_keys_of_burst_cost_one_request_each() {
     );
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_sets_at_once_are_all_acquired() {
     const SETS: usize = 100;
@@ -178,6 +180,7 @@ async fn renewed_beside_burst(leases: usize, expire: Duration, callers: usize) {
     assert!(held.iter().all(|guard| !guard.is_lost()));
 }
 
+#[cfg(feature = "heavy")]
 async fn timeout_before_request_is_sent_is_reported_as_such() {
     const CALLERS: usize = 2_000;
     let (server, proxy, locks) = behind_proxy().await;
@@ -205,6 +208,7 @@ async fn timeout_before_request_is_sent_is_reported_as_such() {
     locks.run(key(0), &PATIENT, async |_| ()).await.expect("the server responds again");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn unpolled_requests_hold_up_no_other() {
     let server = RedisServer::start();
@@ -226,6 +230,7 @@ async fn unpolled_requests_hold_up_no_other() {
     wait_until_clean(&server).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_that_give_up_in_backlog_leave_nothing() {
     let server = RedisServer::start();
@@ -251,6 +256,7 @@ async fn callers_that_give_up_in_backlog_leave_nothing() {
     wait_until_clean(&server).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn lock_whose_pass_was_not_sent_is_released() {
     let (server, proxy, locks) = behind_proxy().await;
     let hour = PATIENT.expire(Duration::from_hours(1));
@@ -283,6 +289,7 @@ async fn lock_whose_pass_was_not_sent_is_released() {
 }
 
 /// A server that keeps replying has not failed, however long its backlog takes.
+#[cfg(feature = "heavy")]
 async fn releases_wait_their_turn_in_backlog() {
     const HELD: usize = 5_000;
     let (server, proxy, locks) = behind_proxy().await;
@@ -410,6 +417,7 @@ async fn waiters_of_slow_server_send_no_more_requests_than_others() {
     assert!(requested.len() <= 2 && released <= requested.len(), "{calls:?}");
 }
 
+#[cfg(feature = "heavy")]
 async fn future_is_dropped_at_any_point_of_backlog() {
     let (server, proxy, locks) = behind_proxy().await;
     locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");

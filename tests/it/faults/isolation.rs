@@ -22,7 +22,7 @@ use crate::common::{
 simulated! {
     alone:
         forbidden_key_loses_only_its_own_lease,
-        pass_and_claim_overtake_first_acquisitions,
+        #[cfg(feature = "heavy")] pass_and_claim_overtake_first_acquisitions,
         malformed_record_breaks_no_connection;
 }
 
@@ -57,6 +57,7 @@ async fn forbidden_key_keeps_no_other_lock_from_its_retried_release() {
     wait_until("the lock is released", || server.cli(&["EXISTS", "open:1"]) == "0");
 }
 
+#[cfg(feature = "heavy")]
 async fn pass_and_claim_overtake_first_acquisitions() {
     const BACKLOG: usize = 3000;
     let server = RedisServer::start();

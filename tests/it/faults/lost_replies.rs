@@ -41,8 +41,8 @@ simulated! {
         two_late_requests_replace_connection,
         request_for_several_without_reply_is_taken_back,
         release_of_several_with_lost_reply_is_not_called_late,
-        cancelled_adoption_is_taken_back_behind_it,
-        adoption_without_reply_is_taken_back_behind_it,
+        #[cfg(feature = "heavy")] cancelled_adoption_is_taken_back_behind_it,
+        #[cfg(feature = "heavy")] adoption_without_reply_is_taken_back_behind_it,
         adoption_outlives_its_connection,
         shutdown_waits_for_adoption,
         lost_lock_that_server_still_has_makes_no_ticket,
@@ -365,6 +365,7 @@ fn request_for_several_that_outlives_its_runtime_is_taken_back() {
     outlive_runtime(Requested::Several);
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn adoption_that_outlives_its_runtime_is_taken_back() {
     outlive_runtime(Requested::Ticket);
@@ -405,10 +406,12 @@ async fn give_up_adoption(timeout: Duration) {
     network.assert_clean().await;
 }
 
+#[cfg(feature = "heavy")]
 async fn cancelled_adoption_is_taken_back_behind_it() {
     give_up_adoption(ATTEMPT / 2).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn adoption_without_reply_is_taken_back_behind_it() {
     give_up_adoption(2 * ATTEMPT).await;
 }

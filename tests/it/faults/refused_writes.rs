@@ -15,10 +15,10 @@ use crate::common::{
 
 simulated! {
     alone:
-        waiter_that_times_out_causes_only_a_few_retries,
+        #[cfg(feature = "heavy")] waiter_that_times_out_causes_only_a_few_retries,
         key_is_free_within_a_second_of_the_recovery,
         unanswered_acquisition_is_taken_back_within_a_second_of_the_recovery,
-        new_connection_ends_the_pause_of_a_release_at_any_moment;
+        #[cfg(feature = "heavy")] new_connection_ends_the_pause_of_a_release_at_any_moment;
 }
 
 fn require_replicas(server: &RedisServer, count: &str) {
@@ -31,6 +31,7 @@ async fn manager(server: &RedisServer) -> LockManager {
     locks
 }
 
+#[cfg(feature = "heavy")]
 async fn waiter_that_times_out_causes_only_a_few_retries() {
     let server = RedisServer::start();
     if ignores_min_replicas(&server) {
@@ -92,6 +93,7 @@ async fn unanswered_acquisition_is_taken_back_within_a_second_of_the_recovery() 
     assert_eq!(server.cli(&["EXISTS", "room"]), "0");
 }
 
+#[cfg(feature = "heavy")]
 async fn new_connection_ends_the_pause_of_a_release_at_any_moment() {
     let server = RedisServer::start();
     let (proxy, locks) = warm_behind_proxy(&server).await;

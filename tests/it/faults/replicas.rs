@@ -19,9 +19,9 @@ use crate::common::{
 
 simulated! {
     alone:
-        renewal_counts_only_for_the_leases_that_are_held_and_confirmed,
+        #[cfg(feature = "heavy")] renewal_counts_only_for_the_leases_that_are_held_and_confirmed,
         each_acquisition_of_a_batch_has_its_own_outcome,
-        set_is_refused_unless_each_lock_is_confirmed;
+        #[cfg(feature = "heavy")] set_is_refused_unless_each_lock_is_confirmed;
 }
 
 const OPTIONS: LockOptions = ONCE.expire(ms(9000));
@@ -64,6 +64,7 @@ fn cases() -> impl Iterator<Item = (usize, bool)> {
     (0..KEYS.len()).flat_map(|odd| [(odd, false), (odd, true)])
 }
 
+#[cfg(feature = "heavy")]
 async fn renewal_counts_only_for_the_leases_that_are_held_and_confirmed() {
     for (gone, lags) in cases() {
         let primary = Primary::start().await;
@@ -124,6 +125,7 @@ async fn each_acquisition_of_a_batch_has_its_own_outcome() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn set_is_refused_unless_each_lock_is_confirmed() {
     for (taken, lags) in cases() {
         let primary = Primary::start().await;

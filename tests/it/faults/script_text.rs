@@ -11,7 +11,7 @@ use crate::common::{
 };
 
 simulated! {
-    alone: leases_on_a_cluster_are_checked_with_few_bytes;
+    alone: #[cfg(feature = "heavy")] leases_on_a_cluster_are_checked_with_few_bytes;
 }
 
 const LEASES: u64 = 300;
@@ -23,6 +23,7 @@ fn received(node: &RedisServer) -> u64 {
 }
 
 /// On a cluster, each lease has a request of its own, of about 170 bytes without the script.
+#[cfg(feature = "heavy")]
 async fn leases_on_a_cluster_are_checked_with_few_bytes() {
     let cluster = Cluster::start();
     let nodes = cluster.nodes();

@@ -25,6 +25,7 @@ impl Wake for Panics {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wakers_that_panic_end_no_connection() {
     let (server, proxy, locks) = behind_proxy().await;

@@ -13,7 +13,7 @@ use crate::common::{
 
 simulated! {
     alone:
-        timeout_just_after_an_untaken_offer_is_contention,
+        #[cfg(feature = "heavy")] timeout_just_after_an_untaken_offer_is_contention,
         caller_that_returns_late_to_a_free_lock_meets_no_contention;
 }
 
@@ -34,6 +34,7 @@ async fn enter(
     })
 }
 
+#[cfg(feature = "heavy")]
 async fn timeout_just_after_an_untaken_offer_is_contention() {
     let server = RedisServer::start();
     let link = Proxy::with_latency(server.port(), ms(50));

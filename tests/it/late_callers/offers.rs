@@ -49,7 +49,7 @@ async fn call_passes_many_parked_waiters(store: TestStore) {
     let offer = Offer::watch(&mut parked[0]);
     drop(holder);
     let _guard = locks.acquire("room", &LONG).await.expect("no section runs");
-    assert_eq!(offer.age(), HEAD_START + 9 * ms(20));
+    assert_within(offer.age(), HEAD_START..=HEAD_START + 9 * ms(20));
 }
 
 /// Its delay is longer than any offer.

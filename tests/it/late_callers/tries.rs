@@ -19,7 +19,7 @@ use crate::common::{
 simulated! {
     alone: try_that_is_woken_for_a_parked_call_ends_within_its_attempt;
     with_requests:
-        job_that_another_process_has_skipped_still_runs,
+        #[cfg(feature = "heavy")] job_that_another_process_has_skipped_still_runs,
         repeated_try_does_not_wait_for_another_holder,
         tries_end_after_expire,
         try_is_not_repeated_once_another_run_may_have_ended;
@@ -44,6 +44,7 @@ fn is_stalled(error: &LockError) -> bool {
     matches!(error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled)
 }
 
+#[cfg(feature = "heavy")]
 async fn job_that_another_process_has_skipped_still_runs(store: TestStore) {
     let here = warm_manager(&store).await;
     let there = warm_manager(&store).await;

@@ -14,17 +14,18 @@ use crate::common::{
 };
 
 simulated! {
-    without_quorum: late_caller_gets_one_of_many_free_permits;
+    without_quorum: #[cfg(feature = "heavy")] late_caller_gets_one_of_many_free_permits;
     each_store:
         late_callers_under_join_all_succeed,
         parked_leader_gives_up_its_flight,
-        late_caller_of_an_unused_key_meets_no_contention;
+        #[cfg(feature = "heavy")] late_caller_of_an_unused_key_meets_no_contention;
     with_requests: late_caller_reports_a_rival_that_came_after_its_missed_offer;
     [redis]: second_leader_gets_value_without_lock, set_that_misses_its_turn_is_stalled;
 }
 
 const DELAYS: [Duration; 3] = [ms(1300), ms(2000), ms(3000)];
 
+#[cfg(feature = "heavy")]
 async fn late_caller_gets_one_of_many_free_permits(store: TestStore) {
     let locks = store.manager().await;
     let other = locks.clone();
@@ -112,6 +113,7 @@ async fn second_leader_gets_value_without_lock(store: TestStore) {
 
 /// With `skip_if_locked`, contention would skip the job. The caller's offers end before it is polled,
 /// and its timeout falls on each step between two of them.
+#[cfg(feature = "heavy")]
 async fn late_caller_of_an_unused_key_meets_no_contention(store: TestStore) {
     let locks = store.manager().await;
 

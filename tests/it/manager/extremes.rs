@@ -15,8 +15,14 @@ use crate::common::{
 };
 
 simulated! {
-    each_store: options_of_a_call, options_of_the_manager, longest_minimum_hold, sizes_of_a_group;
-    alone: restart_waits, databases;
+    each_store:
+        #[cfg(feature = "heavy")] options_of_a_call,
+        #[cfg(feature = "heavy")] options_of_the_manager,
+        longest_minimum_hold,
+        sizes_of_a_group;
+    alone:
+        #[cfg(feature = "heavy")] restart_waits,
+        databases;
 }
 
 const NANOSECOND: Duration = Duration::from_nanos(1);
@@ -53,6 +59,7 @@ async fn compete(store: &TestStore, builder: &LockManagerBuilder, options: LockO
     served.iter().sum()
 }
 
+#[cfg(feature = "heavy")]
 async fn options_of_a_call(store: TestStore) {
     let builder = LockManager::builder();
 
@@ -80,6 +87,7 @@ async fn longest_minimum_hold(store: TestStore) {
     assert_eq!(compete(&store, &LockManager::builder(), options).await, 1);
 }
 
+#[cfg(feature = "heavy")]
 async fn options_of_the_manager(store: TestStore) {
     let of = || LockManager::builder().timeout(MINUTE).expire(HOUR);
 
@@ -115,6 +123,7 @@ async fn options_of_the_manager(store: TestStore) {
     assert!(hurried.lock("room").await.is_ok());
 }
 
+#[cfg(feature = "heavy")]
 async fn restart_waits() {
     let servers = [(); 3].map(|()| RedisServer::start());
     let urls = servers.each_ref().map(RedisServer::url);
@@ -184,7 +193,6 @@ async fn sizes_of_a_group(store: TestStore) {
     assert_eq!(sizes!(locks, combine_at_most = 1), [1; 5]);
     assert_eq!(sizes!(locks, combine_at_most = UNLIMITED), [5; 5]);
 
-    #[cfg(feature = "serde")]
     {
         assert_eq!(sizes!(locks, combine_at_most = 1, fleet = "f"), [1; 5]);
         assert_eq!(sizes!(locks, combine_at_most = UNLIMITED, fleet = "f"), [5; 5]);

@@ -18,10 +18,10 @@ use crate::common::{
 
 simulated! {
     alone:
-        guards,
-        bodies,
-        on_a_quorum,
-        summary_lists_a_hundred_keys,
+        #[cfg(feature = "heavy")] guards,
+        #[cfg(feature = "heavy")] bodies,
+        #[cfg(feature = "heavy")] on_a_quorum,
+        #[cfg(feature = "heavy")] summary_lists_a_hundred_keys,
         summary_has_the_error_of_each_section_without_a_caller,
         summary_names_each_body_that_hangs;
 }
@@ -129,19 +129,23 @@ async fn assert_few_lines(kinds: &[Kind], servers: usize) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn guards() {
     use Kind::{Permit, Read, Released, Set, Ticket, WithoutTimeout};
     assert_few_lines(&[Released, Read, Permit, Set, Ticket, WithoutTimeout], 1).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn bodies() {
     assert_few_lines(&[Kind::Dropped, Kind::Finished, Kind::Fleet, Kind::Flight], 1).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn on_a_quorum() {
     assert_few_lines(&[Kind::Lost], 3).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn summary_lists_a_hundred_keys() {
     for (kind, name) in
         [(Kind::Lost, "lock_lost"), (Kind::Kept, "not_kept"), (Kind::Recorded, "not_recorded")]

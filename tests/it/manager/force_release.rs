@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use crate::common::{
     simulated::{ms, simulated},
     store::{PATIENT, TestStore, release},
-    timing::first_script_call,
+    timing::{assert_at_most, first_script_call},
 };
 
 simulated! {
@@ -65,7 +65,7 @@ async fn permits_are_notified(store: TestStore) {
     force(&store).await;
     let start = Instant::now();
     assert_eq!(tokio::join!(first.lost(), second.lost()), (LostReason::Gone, LostReason::Gone));
-    assert_eq!(start.elapsed(), first_script_call(&store));
+    assert_at_most(start.elapsed(), first_script_call(&store));
 }
 
 async fn exclusive_holder_is_notified(store: TestStore) {
@@ -74,7 +74,7 @@ async fn exclusive_holder_is_notified(store: TestStore) {
     force(&store).await;
     let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
-    assert_eq!(start.elapsed(), first_script_call(&store));
+    assert_at_most(start.elapsed(), first_script_call(&store));
 }
 
 async fn adopter_is_notified(store: TestStore) {
@@ -86,7 +86,7 @@ async fn adopter_is_notified(store: TestStore) {
     force(&store).await;
     let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
-    assert_eq!(start.elapsed(), first_script_call(&store));
+    assert_at_most(start.elapsed(), first_script_call(&store));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

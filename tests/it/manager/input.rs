@@ -22,7 +22,7 @@ use crate::common::{
 };
 
 simulated! {
-    alone: candidate_warns_once_for_each_outage_and_learns_of_a_shutdown;
+    alone: #[cfg(feature = "heavy")] candidate_warns_once_for_each_outage_and_learns_of_a_shutdown;
 }
 
 async fn refusal(url: &str) -> String {
@@ -98,6 +98,7 @@ async fn plain_sentinels_lead_to_a_tls_server() {
 }
 
 /// `TIME` returns integers, as in Dragonfly's source, and its clock counts whole milliseconds.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_rise_where_time_is_a_pair_of_coarse_integers() {
     const COARSE: &str =
@@ -193,6 +194,7 @@ async fn lock_is_lost_as_soon_as_the_memory_store_loses_it() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
     let log = Log::record();
     let server = RedisServer::builder().config("appendonly", "yes").start();

@@ -121,7 +121,6 @@ async fn section_that_a_shutdown_has_ended_counts_once(store: TestStore) {
     assert_eq!(number(&recorder, "cache_lock_hold_seconds_count{prefix=job}"), 2.0);
 }
 
-#[cfg(feature = "serde")]
 #[tokio::test]
 async fn failed_invalidations_count() {
     let recorder = recorder();
@@ -205,7 +204,6 @@ async fn key_without_a_colon_is_no_label_unless_it_was_declared() {
 }
 
 /// A nightly job reads its record first, so in an outage it sends no other request.
-#[cfg(feature = "serde")]
 #[test]
 fn failed_reads_count_as_failed_requests_in_each_minute() {
     const FAILED: &str = "cache_lock_failed_requests_total{prefix=job}";

@@ -100,7 +100,6 @@ async fn one_acl_pattern_covers_every_record_and_pushes_arrive() {
     server.cli(&["SET", "user:7", "cached"]);
     let guard = here.acquire("user:7", &PATIENT).await.expect("the cached value is no lock");
     let _permit = here.acquire_permit("gateway", 2, &PATIENT).await.expect("free");
-    #[cfg(feature = "serde")]
     for (locks, computed) in [(&here, 1), (&there, 2)] {
         let flight = cache_lock::SingleFlight::new().record(LONG_LEASE).version(2);
         let value =

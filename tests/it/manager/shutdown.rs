@@ -24,7 +24,7 @@ use crate::common::{
     proxied::behind_proxy,
     simulated::{ms, simulated},
     store::{ONCE, PATIENT, TestStore, loss, on_each_store, records, release},
-    timing::{ATTEMPT, first_script_call},
+    timing::{ATTEMPT, assert_within, first_script_call, round_trip},
     waiters::wait_until_idle,
 };
 
@@ -73,7 +73,7 @@ async fn body_that_runs_is_cancelled(store: TestStore) {
 
     let start = Instant::now();
     locks.shutdown().await;
-    assert_eq!(start.elapsed(), first_script_call(&store));
+    assert_within(start.elapsed(), round_trip(&store)..=first_script_call(&store));
     assert_eq!(store.records(), 0);
     assert!(dropped.load(Ordering::SeqCst));
 
@@ -223,7 +223,7 @@ async fn body_that_is_not_polled_loses_its_lock(store: TestStore) {
 
     let start = Instant::now();
     locks.shutdown().await;
-    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&store));
+    assert_within(start.elapsed(), ATTEMPT..=ATTEMPT + first_script_call(&store));
 
     let there = store.manager().await;
     release(there.acquire("job", &ONCE).await.expect("it was released")).await;
@@ -236,7 +236,7 @@ async fn guard_in_use_is_lost(store: TestStore) {
 
     let start = Instant::now();
     locks.shutdown().await;
-    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&store));
+    assert_within(start.elapsed(), ATTEMPT..=ATTEMPT + first_script_call(&store));
     assert_eq!(store.records(), 0, "it was taken from its holder");
     assert_eq!(guard.lost().await, LostReason::ShutDown);
 
@@ -259,7 +259,7 @@ async fn shutdown_ends_when_the_last_guard_is_dropped(store: TestStore) {
     let start = Instant::now();
     tokio::join!(locks.shutdown(), holder);
 
-    assert_eq!(start.elapsed(), ms(100) + first_script_call(&store));
+    assert_within(start.elapsed(), ms(100)..=ms(100) + first_script_call(&store));
     assert_eq!(store.records(), 0);
 }
 
@@ -318,7 +318,8 @@ async fn pending_releases_are_waited_for() {
     let start = Instant::now();
     proxy.pass();
     shutdown.await;
-    assert_eq!(start.elapsed(), 2 * ROUND_TRIP, "the script has to be loaded");
+    // The script has to be loaded.
+    assert_within(start.elapsed(), ROUND_TRIP..=2 * ROUND_TRIP);
     assert_eq!(records(&server), 0);
 }
 

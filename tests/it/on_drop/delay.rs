@@ -33,9 +33,15 @@ simulated! {
         shutdown_and_drain_leave_a_running_delay_to_the_server,
         parked_body_has_its_delay_after_a_shutdown,
         minimum_hold_and_delay_both_apply;
-    without_quorum: other_holders_have_no_delay, set_that_has_lost_a_key_delays_the_others;
-    [redis]: waiting_caller_has_no_delay, other_process_has_its_turn_after_a_delay;
-    alone: exit_during_the_delay_leaves_no_lease, failed_delay_is_no_failed_minimum_hold;
+    without_quorum:
+        other_holders_have_no_delay,
+        set_that_has_lost_a_key_delays_the_others;
+    [redis]:
+        waiting_caller_has_no_delay,
+        #[cfg(feature = "heavy")] other_process_has_its_turn_after_a_delay;
+    alone:
+        exit_during_the_delay_leaves_no_lease,
+        failed_delay_is_no_failed_minimum_hold;
 }
 
 /// The time of a hand-off. The manager of the dropped body first yields for 100 ms.
@@ -357,6 +363,7 @@ async fn minimum_hold_and_delay_both_apply(store: TestStore) {
     assert_within(wait_for(&there, "job").await, ms(2950)..=3 * SECOND + HAND_OFF);
 }
 
+#[cfg(feature = "heavy")]
 async fn other_process_has_its_turn_after_a_delay(store: TestStore) {
     let (here, there) = (warm_manager(&store).await, warm_manager(&store).await);
     let impatient = async {

@@ -1,6 +1,8 @@
 //! After a pause or a burst, the wait is normal within 3 s of the time that a perfect queue needs.
 //! `fleet` needs longer for one of the bursts.
 
+#![cfg(feature = "heavy")]
+
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LockOptions, cache_lock};
@@ -22,14 +24,12 @@ const LOST_TIME: Duration = ms(6000);
 const ALLOWANCE: Duration = ms(3000);
 /// A parcel is never split, so a burst leaves fleet groups partly empty. With 16 processes, it takes
 /// ten more sections, and at 70 % load only 30 % of the time is left for those.
-#[cfg(feature = "serde")]
 const PARTLY_EMPTY_GROUPS: Duration = ms(7000);
 /// How long the wait is observed, before the trouble and after the allowance.
 const WINDOW: Duration = ms(4000);
 
 const PERMITS: usize = 4;
 const LOCAL_GROUP: usize = 4;
-#[cfg(feature = "serde")]
 const FLEET_GROUP: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -42,7 +42,6 @@ enum Kind {
     ReadersAndWriters,
     Permits,
     Combine,
-    #[cfg(feature = "serde")]
     Fleet,
 }
 
@@ -60,7 +59,6 @@ const WITHOUT_QUORUM: &[Kind] = &[
     Kind::ReadersAndWriters,
     Kind::Permits,
     Kind::Combine,
-    #[cfg(feature = "serde")]
     Kind::Fleet,
 ];
 
@@ -144,7 +142,6 @@ impl Trial {
 
     fn allowance(&self) -> Duration {
         match self {
-            #[cfg(feature = "serde")]
             Self { kind: Kind::Fleet, processes: 16, load: 0.7, trouble: Trouble::Burst } => {
                 PARTLY_EMPTY_GROUPS
             }
@@ -162,7 +159,6 @@ impl Trial {
             Kind::Permits => PERMITS,
             // Among many processes, hardly two waiting calls are in the same one.
             Kind::Combine if self.processes == 4 => LOCAL_GROUP,
-            #[cfg(feature = "serde")]
             Kind::Fleet => FLEET_GROUP,
             _ => 1,
         }
@@ -209,7 +205,6 @@ impl Kind {
 
         let _guard: Box<dyn Send> = match self {
             Self::Combine => return locks.scope(combined(work, vec![()])).await.map(drop),
-            #[cfg(feature = "serde")]
             Self::Fleet => return locks.scope(in_fleet(work, vec![()])).await.map(drop),
             Self::Fair => Box::new(locks.acquire("key", &options.fair(true)).await?),
             Self::Retained => Box::new(locks.acquire("key", &options.retain(ms(250))).await?),
@@ -232,7 +227,6 @@ async fn combined(#[lock_shared] work: Work, items: Vec<()>) -> Result<Vec<()>, 
     Ok(items)
 }
 
-#[cfg(feature = "serde")]
 #[cache_lock(
     prefix = "key", combine = items, combine_at_most = FLEET_GROUP, fleet = "work",
     options = work.options()

@@ -41,7 +41,7 @@ simulated! {
         calls_succeed_while_connections_are_killed,
         restart_without_data_ends_leases,
         flush_of_all_data_ends_leases,
-        waiters_outlive_refusal_that_passes;
+        #[cfg(feature = "heavy")] waiters_outlive_refusal_that_passes;
 }
 
 /// The longest pause before a manager tries an unreachable server again.
@@ -321,6 +321,7 @@ impl Drop for Stop<'_> {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_succeed_while_scripts_are_flushed() {
     let server = RedisServer::start();
@@ -403,6 +404,7 @@ async fn flush_of_all_data_ends_leases() {
 }
 
 /// All callers of a key wait until a transient error ends.
+#[cfg(feature = "heavy")]
 async fn waiters_outlive_refusal_that_passes() {
     let refusals = [
         "BUSY Redis is busy running a script. You can only call SCRIPT KILL",

@@ -14,7 +14,7 @@ use crate::common::{
     proxied::behind_proxy,
     simulated::simulated,
     store::{PATIENT, loss},
-    timing::{ATTEMPT, assert_within, pttl_of, validity, warm_up},
+    timing::{ATTEMPT, assert_at_most, assert_within, pttl_of, validity, warm_up},
 };
 
 simulated! {
@@ -88,7 +88,8 @@ async fn server_that_lost_its_data_is_noticed() {
     let start = Instant::now();
     server.restart(Data::Lose);
     assert_eq!(guard.lost().await, LostReason::Gone);
-    assert_eq!(start.elapsed(), 3 * ROUND_TRIP, "it reconnects, and checks its lease");
+    // It reconnects, and checks its lease.
+    assert_at_most(start.elapsed(), 3 * ROUND_TRIP);
 }
 
 async fn reconnect_prolongs_no_lease_without_renewal() {

@@ -16,8 +16,8 @@ use crate::common::{
 
 simulated! {
     alone:
-        lock_of_lost_reply_is_released_after_outage,
-        old_token_of_lost_pass_is_released_after_outage,
+        #[cfg(feature = "heavy")] lock_of_lost_reply_is_released_after_outage,
+        #[cfg(feature = "heavy")] old_token_of_lost_pass_is_released_after_outage,
         lock_whose_extension_got_no_reply_is_released_after_outage;
 }
 
@@ -90,6 +90,7 @@ fn begin(proxy: &Proxy, outage: Outage) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn lock_of_lost_reply_is_released_after_outage() {
     for outage in Outage::ALL {
         let network = Network::new().await;
@@ -111,6 +112,7 @@ async fn lock_of_lost_reply_is_released_after_outage() {
 }
 
 /// The waiter requests a much shorter lease than the one that is passed on.
+#[cfg(feature = "heavy")]
 async fn old_token_of_lost_pass_is_released_after_outage() {
     for outage in Outage::ALL {
         let network = Network::new().await;

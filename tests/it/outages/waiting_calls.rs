@@ -21,9 +21,9 @@ use crate::common::{
 
 simulated! {
     alone:
-        refused_connections,
-        refused_scripts,
-        silent_network,
+        #[cfg(feature = "heavy")] refused_connections,
+        #[cfg(feature = "heavy")] refused_scripts,
+        #[cfg(feature = "heavy")] silent_network,
         lost_notification;
 }
 
@@ -161,6 +161,7 @@ impl Case {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn refused_connections() {
     let begin = |path: &Path| path.proxy.refuse();
 
@@ -168,6 +169,7 @@ async fn refused_connections() {
     Case { begin, lasts: OUTAGE, end: Path::repair, recovery }.check().await;
 }
 
+#[cfg(feature = "heavy")]
 async fn refused_scripts() {
     let begin = |path: &Path| path.is_loading.store(true, SeqCst);
 
@@ -175,6 +177,7 @@ async fn refused_scripts() {
     Case { begin, lasts: OUTAGE, end: Path::repair, recovery }.check().await;
 }
 
+#[cfg(feature = "heavy")]
 async fn silent_network() {
     let begin = |path: &Path| path.proxy.swallow();
 

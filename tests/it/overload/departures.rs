@@ -19,15 +19,15 @@ use crate::common::{
 
 simulated! {
     [memory, redis]:
-        overload_keeps_the_capacity,
-        deadline_that_equals_the_timeout_keeps_the_capacity,
-        mixed_deadlines_keep_the_capacity,
-        permits_keep_the_capacity,
-        key_recovers_from_a_slow_section,
-        impatient_client_starves_no_other;
+        #[cfg(feature = "heavy")] overload_keeps_the_capacity,
+        #[cfg(feature = "heavy")] deadline_that_equals_the_timeout_keeps_the_capacity,
+        #[cfg(feature = "heavy")] mixed_deadlines_keep_the_capacity,
+        #[cfg(feature = "heavy")] permits_keep_the_capacity,
+        #[cfg(feature = "heavy")] key_recovers_from_a_slow_section,
+        #[cfg(feature = "heavy")] impatient_client_starves_no_other;
     [memory]:
-        four_managers_keep_the_capacity,
-        order_returns_if_all_callers_can_be_served,
+        #[cfg(feature = "heavy")] four_managers_keep_the_capacity,
+        #[cfg(feature = "heavy")] order_returns_if_all_callers_can_be_served,
         only_a_repeated_and_recent_age_is_passed_over,
         waiter_that_is_passed_over_gets_the_lock_later,
         waiters_for_a_permit_keep_their_order,
@@ -122,6 +122,7 @@ impl Clients {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn overload_keeps_the_capacity(store: TestStore) {
     for load in [1.2, 2.0] {
         let served = Clients { load, ..CLIENTS }.served(&[warm_manager(&store).await]).await;
@@ -129,6 +130,7 @@ async fn overload_keeps_the_capacity(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn four_managers_keep_the_capacity(store: TestStore) {
     let mut managers = Vec::new();
     for _ in 0..4 {
@@ -152,6 +154,7 @@ fn assert_served(clients: Clients, goal: f64) {
     simulate_for(2 * clients.measured, Box::pin(test));
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn long_bodies_keep_the_capacity() {
     let clients = Clients { load: 1.5, body: ms(400), ..AT_RANDOM };
@@ -159,6 +162,7 @@ fn long_bodies_keep_the_capacity() {
     assert_served(Clients { has_wrapper: true, ..clients }, 0.75);
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn permits_recover_from_a_burst() {
     let permits = Clients { body: ms(200), has_permits: true, has_wrapper: true, ..AT_RANDOM };
@@ -166,6 +170,7 @@ fn permits_recover_from_a_burst() {
     assert_served(clients, 0.9);
 }
 
+#[cfg(feature = "heavy")]
 async fn permits_keep_the_capacity(store: TestStore) {
     for has_wrapper in [false, true] {
         let clients = Clients { body: ms(200), has_permits: true, has_wrapper, ..CLIENTS };
@@ -174,6 +179,7 @@ async fn permits_keep_the_capacity(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn deadline_that_equals_the_timeout_keeps_the_capacity(store: TestStore) {
     // The waiters time out just before their clients would leave.
     let options = PATIENT.timeout(ms(995));
@@ -185,6 +191,7 @@ async fn deadline_that_equals_the_timeout_keeps_the_capacity(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn mixed_deadlines_keep_the_capacity(store: TestStore) {
     const DEADLINES: &[Duration] = &[ms(500), ms(1000), ms(2000)];
 
@@ -194,6 +201,7 @@ async fn mixed_deadlines_keep_the_capacity(store: TestStore) {
 }
 
 /// In the order of arrival, each worker is served just before its deadline.
+#[cfg(feature = "heavy")]
 async fn order_returns_if_all_callers_can_be_served(store: TestStore) {
     let locks = warm_manager(&store).await;
 
@@ -228,6 +236,7 @@ async fn order_returns_if_all_callers_can_be_served(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn key_recovers_from_a_slow_section(store: TestStore) {
     let managers = [warm_manager(&store).await];
     let slow = managers[0].run("hot", &PATIENT, async |_| sleep(2 * SECOND).await);
@@ -237,6 +246,7 @@ async fn key_recovers_from_a_slow_section(store: TestStore) {
     assert!(slow.is_ok() && served >= 0.9, "{served}");
 }
 
+#[cfg(feature = "heavy")]
 async fn impatient_client_starves_no_other(store: TestStore) {
     let managers = [warm_manager(&store).await];
     let options = PATIENT.on_drop(OnDrop::Cancel);

@@ -17,12 +17,12 @@ use crate::common::{
 
 simulated! {
     [redis]:
-        limit_keeps_the_capacity,
-        without_a_limit_the_log_reports_the_overload,
-        shorter_timeout_keeps_the_capacity,
+        #[cfg(feature = "heavy")] limit_keeps_the_capacity,
+        #[cfg(feature = "heavy")] without_a_limit_the_log_reports_the_overload,
+        #[cfg(feature = "heavy")] shorter_timeout_keeps_the_capacity,
         overload_is_reported_although_each_drop_pauses_the_key,
         rare_late_drops_are_no_overload,
-        twenty_drops_right_after_a_long_wait_are_an_overload,
+        #[cfg(feature = "heavy")] twenty_drops_right_after_a_long_wait_are_an_overload,
         calls_count_until_their_group_starts,
         calls_of_a_member_count_until_their_results_arrive;
 }
@@ -143,6 +143,7 @@ fn has_warned(log: &Log) -> bool {
     !log.matching(|record| record.field("warning") == "\"overload\"").is_empty()
 }
 
+#[cfg(feature = "heavy")]
 async fn limit_keeps_the_capacity(store: TestStore) {
     for (kind, limit, running) in
         [(Kind::Plain, 4, 1), (Kind::Combine, 20, 10), (Kind::Fleet, 20, 10)]
@@ -158,6 +159,7 @@ async fn limit_keeps_the_capacity(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn without_a_limit_the_log_reports_the_overload(store: TestStore) {
     for kind in [Kind::Plain, Kind::Finish, Kind::Combine, Kind::Fleet] {
         let log = Log::record();
@@ -170,6 +172,7 @@ async fn without_a_limit_the_log_reports_the_overload(store: TestStore) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn shorter_timeout_keeps_the_capacity(store: TestStore) {
     let log = Log::record();
     let options = OPTIONS.timeout(CLIENT_TIMEOUT - 2 * BODY);
@@ -203,6 +206,7 @@ async fn rare_late_drops_are_no_overload(store: TestStore) {
     assert!(!has_warned(&log));
 }
 
+#[cfg(feature = "heavy")]
 async fn twenty_drops_right_after_a_long_wait_are_an_overload(store: TestStore) {
     // Each call has its own key, so none is passed over.
     let warnings = async |drops: usize, waited: Duration, held: Duration| {

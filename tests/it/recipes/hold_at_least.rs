@@ -1,5 +1,7 @@
 //! A job with `skip_if_locked` and `hold_at_least` runs once in its period.
 
+#![cfg(feature = "heavy")]
+
 use std::cell::Cell;
 
 use anyhow::{Result, ensure};

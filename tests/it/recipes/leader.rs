@@ -141,6 +141,7 @@ mod tests {
     }
 
     /// The first process stops during its first job, and the second one takes over within a lease.
+    #[cfg(feature = "heavy")]
     #[test]
     fn one_process_leads_whichever_request_fails() {
         fail_each_request(async |fleet: &Fleet| {

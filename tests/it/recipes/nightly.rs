@@ -99,6 +99,7 @@ async fn skip_if_locked_repeats_run_that_has_ended() {
 }
 
 /// The second timer fires while the job runs, or long after it. Each process exits after its call.
+#[cfg(feature = "heavy")]
 #[test]
 fn job_runs_once_whichever_request_fails() {
     for skew in [ms(50), ms(20_000)] {
@@ -126,6 +127,7 @@ fn job_runs_once_whichever_request_fails() {
 }
 
 /// The stall begins just before a renewal, and the job ends during it or after it.
+#[cfg(feature = "heavy")]
 #[test]
 fn job_runs_once_through_a_stall_of_45_seconds() {
     for length in [ms(25_000), ms(90_000)] {

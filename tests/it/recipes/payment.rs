@@ -157,6 +157,7 @@ mod tests {
         Ok(())
     }
 
+    #[cfg(feature = "heavy")]
     #[test]
     fn payment_is_charged_once_beside_a_waiting_process() {
         fail_each_request(async |fleet: &Fleet| {
@@ -173,6 +174,7 @@ mod tests {
         });
     }
 
+    #[cfg(feature = "heavy")]
     #[test]
     fn payment_is_charged_once_if_it_is_retried_after_an_exit() {
         fail_each_request(async |fleet: &Fleet| {

@@ -1,6 +1,8 @@
 //! The recipe "Passing a lock to a worker": a ticket is adopted at most once, and no other holder
 //! comes in between.
 
+#![cfg(feature = "heavy")]
+
 use std::cell::RefCell;
 
 use anyhow::{Result, ensure};

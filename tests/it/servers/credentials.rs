@@ -19,7 +19,7 @@ use crate::common::{
 
 simulated! {
     alone:
-        locks_survive_password_rotation,
+        #[cfg(feature = "heavy")] locks_survive_password_rotation,
         open_connections_get_new_credentials,
         subscribed_connection_that_refuses_new_credentials_is_replaced,
         provider_that_gives_nothing_is_named_in_error;
@@ -29,6 +29,7 @@ const EVERYTHING: &str = "~* &* +@all";
 
 /// The password is repeatedly changed and all connections are cut. Each caller gets its lock, and
 /// each holder keeps it.
+#[cfg(feature = "heavy")]
 async fn locks_survive_password_rotation() {
     const ROTATIONS: usize = 20;
     let server = Arc::new(RedisServer::builder().user("app", "0", EVERYTHING).start());

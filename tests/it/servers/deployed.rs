@@ -1,6 +1,8 @@
 //! The real HAProxy and twemproxy with the configurations of the manual, and the real Kvrocks.
 //! `scripts/test.sh --soak` runs these.
 
+#![cfg(feature = "heavy")]
+
 use std::{env, fs, net::TcpStream, process::Command};
 
 use cache_lock::{LockKey, LockManager, LostReason};

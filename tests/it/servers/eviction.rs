@@ -75,6 +75,7 @@ async fn unlimited_memory_is_accepted() {
     LockManager::connect(&server.url()).await.expect("it never evicts");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn lazy_manager_is_refused_until_the_server_is_corrected() {
     let server = RedisServer::start();
@@ -121,6 +122,7 @@ async fn assert_refused(locks: &LockManager) {
 }
 
 /// A load balancer without a server closes each connection at its first request.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn lazy_manager_is_refused_wherever_an_outage_ends() {
     let server = RedisServer::start();
@@ -155,6 +157,7 @@ async fn policy_of_a_server_that_is_loading_is_checked() {
     release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn running_lazy_manager_uses_each_node_after_a_change_of_the_policy() {
     let cluster = Cluster::start();
@@ -248,6 +251,7 @@ async fn running_manager_reconnects_to_an_evicting_server() {
     release(locks.lock("job").await.expect("it reconnects")).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn any_primary_of_a_cluster_is_checked() {
     let cluster = Cluster::start();

@@ -17,7 +17,7 @@ use crate::common::{
 simulated! {
     alone:
         record_without_expiry_is_held_and_reported,
-        record_without_expiry_causes_one_warning;
+        #[cfg(feature = "heavy")] record_without_expiry_causes_one_warning;
 }
 
 const FENCE: &str = "room:{room}:fence";
@@ -186,6 +186,7 @@ async fn replacement_of_held_lock_is_left_alone() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn record_without_expiry_causes_one_warning() {
     let log = Log::record();
     let (server, locks) = start().await;

@@ -12,7 +12,7 @@ use crate::common::{
 
 simulated! {
     alone:
-        waiters_keep_their_order_on_dragonfly;
+        #[cfg(feature = "heavy")] waiters_keep_their_order_on_dragonfly;
 }
 
 /// A manager whose pushes arrive from its first request on.
@@ -50,6 +50,7 @@ async fn last_reader_grants_the_lock_to_a_writer_on_dragonfly() {
     release(guarded(writing).await.expect("no panic").expect("it is next")).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn waiters_keep_their_order_on_dragonfly() {
     let server = RedisServer::start();
     let dragonfly = Proxy::dragonfly(&server);

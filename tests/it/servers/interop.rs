@@ -14,7 +14,7 @@ use test_support::{LONG_LEASE, RedisServer, leave_out, wait_until};
 use crate::common::monitor::Monitor;
 use crate::common::store::{ONCE, PATIENT};
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/servers/interop/redis_py.py");
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/servers/interop/redis_py.py");
 /// How redlock libraries release, in all languages.
 const REDLOCK_RELEASE: &str = "if redis.call('get', KEYS[1]) == ARGV[1] then \
                                return redis.call('del', KEYS[1]) else return 0 end";
@@ -83,6 +83,7 @@ fn try_from_python(python: &str, server: &RedisServer) -> String {
     line
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_py_sees_our_lock_and_we_see_its() {
     let Some(python) = python() else { return };
@@ -102,6 +103,7 @@ async fn redis_py_sees_our_lock_and_we_see_its() {
     drop(guard);
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_py_and_shares_exclude_each_other() {
     let Some(python) = python() else { return };
@@ -120,6 +122,7 @@ async fn redis_py_and_shares_exclude_each_other() {
 }
 
 /// Both sides increment a counter in a file. Overlapping sections would lose increments.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_py_and_managers_take_turns() {
     const EACH: usize = 4;

@@ -3,6 +3,8 @@
 //! Each test runs again in a network and mount namespace of its own, which has only loopback
 //! addresses. `scripts/test.sh --soak` runs these.
 
+#![cfg(feature = "heavy")]
+
 mod name_server;
 
 use std::{

@@ -87,22 +87,26 @@ async fn locks_move(failover: Failover) {
     assert!(connections.is_some_and(|number| number < 200), "{connections:?}");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_survive_failover_by_command() {
     guarded(locks_move(Failover::ByCommand)).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_survive_killed_primary() {
     guarded(locks_move(Failover::AfterKill)).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_survive_primary_that_wakes_later() {
     guarded(locks_move(Failover::AfterStop)).await;
 }
 
 /// If all replicas must confirm a lock and one does not reply, the lock cannot be acquired.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_counts_once_replicas_have_it() {
     let redis = ReplicatedRedis::start();
@@ -139,6 +143,7 @@ async fn lock_counts_once_replicas_have_it() {
 
 /// The runtime of a caller may be blocked while its lock is being confirmed: other locks are
 /// renewed all the same.
+#[cfg(feature = "heavy")]
 #[tokio::test]
 async fn blocked_caller_holds_up_no_confirmation() {
     let redis = ReplicatedRedis::start();
@@ -161,6 +166,7 @@ async fn blocked_caller_holds_up_no_confirmation() {
 }
 
 /// A program may start in the middle of a failover.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connect_outwaits_failover() {
     let redis = ReplicatedRedis::start();
@@ -250,6 +256,7 @@ async fn new_process_does_not_wait_for_sentinels_that_refuse_connections() {
     release(locks.acquire("room", &options).await.expect("one sentinel is there")).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_process_connects_while_most_sentinels_are_unreachable() {
     let redis = ReplicatedRedis::start();
@@ -293,6 +300,7 @@ async fn error_explains_why_sentinels_name_no_primary() {
     release(locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("the primary is there")).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_majority_outvotes_a_remembered_primary_that_is_gone() {
     let redis = ReplicatedRedis::start();

@@ -19,7 +19,7 @@ simulated! {
     alone:
         no_kind_of_lock_is_acquired,
         renewals_and_releases_go_on,
-        granted_lock_is_not_claimed,
+        #[cfg(feature = "heavy")] granted_lock_is_not_claimed,
         lock_is_not_passed,
         cancelled_request_is_taken_back_on_the_new_primary,
         lock_is_released_when_its_refused_pass_is_given_up,
@@ -27,7 +27,7 @@ simulated! {
         waiting_set_or_share_reports_the_pause_and_leaves_nothing,
         waiters_get_through_between_aborted_failovers,
         wait_that_ends_in_the_pause_is_no_contention,
-        pause_ends_on_the_new_primary,
+        #[cfg(feature = "heavy")] pause_ends_on_the_new_primary,
         pause_ends_when_each_sentinel_has_aborted,
         pause_lasts_five_seconds_at_most;
 }
@@ -118,6 +118,7 @@ async fn renewals_and_releases_go_on() {
     assert_paused(locks.try_lock("room").await);
 }
 
+#[cfg(feature = "heavy")]
 async fn granted_lock_is_not_claimed() {
     let service = Service::start();
     let [holder, waiter] = [service.manager().await, service.manager().await];
@@ -214,6 +215,7 @@ async fn wait_that_ends_in_the_pause_is_no_contention() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn pause_ends_on_the_new_primary() {
     for has_crashed in [false, true] {
         let service = Service::start();

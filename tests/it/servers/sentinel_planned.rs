@@ -1,5 +1,7 @@
 //! `SENTINEL FAILOVER` with real sentinels: no lock is acquired on the primary that it replaces.
 
+#![cfg(feature = "heavy")]
+
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, SingleFlight};

@@ -21,7 +21,7 @@ simulated! {
         majority_decides_within_an_epoch,
         tie_is_decided_alike_by_all_processes,
         disagreement_that_lasts_is_logged_once,
-        refused_password_is_logged_and_named;
+        #[cfg(feature = "heavy")] refused_password_is_logged_and_named;
 }
 
 /// A sentinel that names a primary at epoch 1.
@@ -121,6 +121,7 @@ async fn disagreement_that_lasts_is_logged_once() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn refused_password_is_logged_and_named() {
     let log = Log::record();
     let [backing, primary] = [(); 2].map(|()| RedisServer::start());

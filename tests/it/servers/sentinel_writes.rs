@@ -19,7 +19,7 @@ simulated! {
     alone:
         stuck_failover_has_the_writes_at_once,
         short_lease_records_through_a_stuck_failover,
-        releases_reach_the_new_primary,
+        #[cfg(feature = "heavy")] releases_reach_the_new_primary,
         delay_that_ends_in_the_pause_frees_the_new_primary,
         caller_waits_until_the_new_primary_has_its_record,
         shutdown_in_the_pause_leaves_the_record_on_the_new_primary;
@@ -94,6 +94,7 @@ async fn short_lease_records_through_a_stuck_failover() {
     assert!(log.matching(|record| record.field("warning") == "\"not_recorded\"").is_empty());
 }
 
+#[cfg(feature = "heavy")]
 async fn releases_reach_the_new_primary() {
     for shuts_down in [false, true] {
         let service = Service::start();

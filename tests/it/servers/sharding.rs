@@ -13,11 +13,11 @@ use crate::common::{
 
 simulated! {
     alone:
-        locks_work_on_cluster_of_one_shard,
-        locks_work_on_server_that_only_replies_crossslot,
-        locks_work_behind_proxy_that_replies_err_crossslot,
-        locks_work_behind_sharding_proxy_that_refuses_hello,
-        locks_work_behind_sharding_proxy_that_the_url_declares;
+        #[cfg(feature = "heavy")] locks_work_on_cluster_of_one_shard,
+        #[cfg(feature = "heavy")] locks_work_on_server_that_only_replies_crossslot,
+        #[cfg(feature = "heavy")] locks_work_behind_proxy_that_replies_err_crossslot,
+        #[cfg(feature = "heavy")] locks_work_behind_sharding_proxy_that_refuses_hello,
+        #[cfg(feature = "heavy")] locks_work_behind_sharding_proxy_that_the_url_declares;
 }
 
 fn rooms() -> impl Iterator<Item = LockKey> {
@@ -84,6 +84,7 @@ async fn assert_locks_work(url: &str, server: &RedisServer) {
     assert_renewed(&locks, server).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn locks_work_on_cluster_of_one_shard() {
     let server = RedisServer::cluster_of_one();
     assert_locks_work(&server.url_through(server.port()), &server).await;
@@ -94,6 +95,7 @@ async fn locks_work_on_cluster_of_one_shard() {
 }
 
 /// Some managed servers check slots, and do not report that in their reply to HELLO.
+#[cfg(feature = "heavy")]
 async fn locks_work_on_server_that_only_replies_crossslot() {
     let server = RedisServer::cluster_of_one();
     let front = Proxy::with_rule(server.port(), |command, _| match command {
@@ -103,6 +105,7 @@ async fn locks_work_on_server_that_only_replies_crossslot() {
     assert_locks_work(&server.url_through(front.port()), &server).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn locks_work_behind_proxy_that_replies_err_crossslot() {
     let server = RedisServer::start();
     let proxy = Proxy::checking_slots(&server);
@@ -129,6 +132,7 @@ async fn locks_work_behind_proxy_that_replies_err_crossslot() {
     assert_locks_work(&url, &server).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn locks_work_behind_sharding_proxy_that_refuses_hello() {
     let server = RedisServer::start();
     let proxy = sharding_proxy(&server, false);
@@ -149,6 +153,7 @@ async fn set_takes_one_request_on_one_server_that_speaks_resp2() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn locks_work_behind_sharding_proxy_that_the_url_declares() {
     let server = RedisServer::start();
     let proxy = sharding_proxy(&server, true);
@@ -176,6 +181,7 @@ async fn builder_declares_the_sharding_proxy_of_a_client() {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_confirm_locks_of_different_slots() {
     let server = RedisServer::cluster_of_one();

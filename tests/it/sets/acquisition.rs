@@ -41,6 +41,7 @@ simulated! {
 }
 
 on_each_store!(
+    #[cfg(feature = "heavy")]
     callers_with_opposite_orders_take_turns,
     late_release_of_set_leaves_next_holder_alone,
     sets_have_limits,

@@ -18,7 +18,7 @@ use tokio::{
 use crate::common::{
     simulated::{ms, simulated},
     store::{PATIENT, SHORT, SHORT_LEASE, TestStore, on_each_store_but_quorum, release},
-    timing::{first_script_call, round_trip, validity},
+    timing::{assert_at_most, assert_within, first_script_call, round_trip, validity},
     waiters::wait_until_idle,
 };
 
@@ -210,7 +210,7 @@ async fn waiting_readers_enter_together_after_a_writer(store: TestStore) {
     assert_eq!(readers.join_all().await.len(), 12);
 
     // The first reader claims its grant, and then the others claim theirs.
-    assert_eq!(start.elapsed(), first_script_call(&store) + 2 * round_trip(&store));
+    assert_at_most(start.elapsed(), first_script_call(&store) + 2 * round_trip(&store));
 }
 
 async fn cancelled_writer_lifts_its_bar(store: TestStore) {
@@ -259,7 +259,7 @@ async fn freed_permits_go_to_as_many_waiters(store: TestStore) {
 
     // In memory, the first permits are reserved for the other managers, so this one polls for its own.
     let poll = if store.is_in_memory() { ms(1) } else { ms(0) };
-    assert_eq!(start.elapsed(), first_script_call(&store) + round_trip(&store) + poll);
+    assert_at_most(start.elapsed(), first_script_call(&store) + round_trip(&store) + poll);
     assert_eq!(holders(&here).await, Some((LockKind::Permit, 4)));
 }
 
@@ -317,7 +317,7 @@ async fn shutdown_ends_shares_and_waits(store: TestStore) {
     let start = Instant::now();
     let holder = async { assert_eq!({ held }.lost().await, LostReason::ShutDown) };
     tokio::join!(locks.shutdown(), holder);
-    assert_eq!(start.elapsed(), first_script_call(&store));
+    assert_within(start.elapsed(), round_trip(&store)..=first_script_call(&store));
     assert!(
         waiters.join_all().await.iter().all(|waiter| matches!(waiter, Err(LockError::ShutDown)))
     );

@@ -14,7 +14,9 @@ use crate::common::{
 };
 
 simulated! {
-    alone: leases_of_different_lengths_share_a_request, releases_share_a_script_under_a_namespace;
+    alone:
+        leases_of_different_lengths_share_a_request,
+        #[cfg(feature = "heavy")] releases_share_a_script_under_a_namespace;
 }
 
 const KEY: &str = "room";
@@ -50,6 +52,7 @@ async fn leases_of_different_lengths_share_a_request() {
     assert_eq!(held.iter().filter(|permit| permit.remaining() > LONG_LEASE).count(), 100);
 }
 
+#[cfg(feature = "heavy")]
 async fn releases_share_a_script_under_a_namespace() {
     let server = RedisServer::start();
     let builder = LockManager::builder().namespace("shop");
@@ -64,6 +67,7 @@ async fn releases_share_a_script_under_a_namespace() {
     assert_eq!(server.calls("evalsha") - before, 11 + 3, "three are repeated after NOSCRIPT");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_of_a_cluster_confirm_the_permits_of_a_key_together() {
     let cluster = Cluster::with(1, 1, RedisServer::builder);

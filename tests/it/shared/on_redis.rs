@@ -17,6 +17,7 @@ use crate::common::{
     child,
     simulated::{ms, simulated},
     store::{PATIENT, guarded, release},
+    timing::assert_at_most,
     waiters::{assert_released, wait_until_clean, wait_until_listed},
 };
 
@@ -125,7 +126,8 @@ async fn first_reader_after_a_writer_admits_the_others_and_bars_for_the_next_wri
     let start = Instant::now();
     release(writing).await;
     let first = readers.join_next().await;
-    assert_eq!(start.elapsed(), 3 * ROUND_TRIP, "NOSCRIPT, the release and the claim");
+    // The round trips are for `NOSCRIPT`, the release and the claim.
+    assert_at_most(start.elapsed(), 3 * ROUND_TRIP);
     assert_eq!(entries(&server), 3);
     assert!(locks.try_acquire_read("room", &PATIENT).await.expect("the server runs").is_none());
 

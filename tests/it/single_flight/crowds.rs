@@ -21,12 +21,13 @@ use crate::common::{
 
 simulated! {
     alone:
-        all_get_the_value_soon_after_it_is_recorded,
-        exit_after_the_call_leaves_no_lock,
-        only_the_leader_waits_for_its_request_and_not_with_a_background_release,
-        long_computation_causes_no_further_reads,
+        #[cfg(feature = "heavy")] all_get_the_value_soon_after_it_is_recorded,
+        #[cfg(feature = "heavy")] exit_after_the_call_leaves_no_lock,
+        #[cfg(feature = "heavy")] only_the_leader_waits_for_its_request_and_not_with_a_background_release,
+        #[cfg(feature = "heavy")] long_computation_causes_no_further_reads,
         last_read_does_not_outlast_the_timeout;
-    [redis, cluster]: value_is_read_before_the_timeout_if_its_lock_stays_taken;
+    [redis, cluster]:
+        value_is_read_before_the_timeout_if_its_lock_stays_taken;
 }
 
 const VALUE: &str = "room:{room}:result";
@@ -47,6 +48,7 @@ async fn flight(
     locks.single_flight("room", &flight, compute).await.map_err(SingleFlightError::into_inner)
 }
 
+#[cfg(feature = "heavy")]
 async fn all_get_the_value_soon_after_it_is_recorded() {
     for rights in RIGHTS {
         for work in [ms(10), ms(500), ms(1500)] {
@@ -82,6 +84,7 @@ async fn crowd(server: &RedisServer, background_release: bool) -> Vec<(LockManag
     join_all((0..12).map(connect)).await
 }
 
+#[cfg(feature = "heavy")]
 async fn exit_after_the_call_leaves_no_lock() {
     for rights in RIGHTS {
         for work in (10..200).step_by(20).map(ms) {
@@ -103,6 +106,7 @@ async fn exit_after_the_call_leaves_no_lock() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn only_the_leader_waits_for_its_request_and_not_with_a_background_release() {
     for background_release in [false, true] {
         let server = RedisServer::builder().user("app", "word", RIGHTS[1]).start();
@@ -123,6 +127,7 @@ async fn only_the_leader_waits_for_its_request_and_not_with_a_background_release
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn long_computation_causes_no_further_reads() {
     for rights in RIGHTS {
         let server = RedisServer::builder().user("app", "word", rights).start();

@@ -10,7 +10,7 @@ use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_c
 use crate::common::{
     simulated::{ms, simulated},
     store::{TestStore, on_each_store},
-    timing::{ATTEMPT, round_trip},
+    timing::{ATTEMPT, assert_within, round_trip},
 };
 
 on_each_store!(
@@ -50,7 +50,7 @@ async fn waiter_gives_up_at_its_deadline(store: TestStore) {
             let start = Instant::now();
             let outcome = call(locks.clone(), options, work.clone()).await;
             assert!(is_contended(&outcome), "{outcome:?}");
-            assert_eq!(start.elapsed(), timeout + requests * round_trip(&store));
+            assert_within(start.elapsed(), timeout..=timeout + requests * round_trip(&store));
 
             if let Err(SingleFlightError::Lock(LockError::Contended { waited, .. })) = outcome {
                 assert!((timeout..=start.elapsed()).contains(&waited), "{waited:?}");

@@ -20,6 +20,7 @@ use crate::common::{
 
 on_each_store_but_quorum!(
     value_that_json_keeps_is_recorded,
+    #[cfg(feature = "heavy")]
     value_that_json_loses_is_computed_once_and_then_an_error
 );
 

@@ -30,7 +30,7 @@ on_each_store!(
     error_stays_in_its_process,
     panic_is_its_callers_alone,
     next_computes_when_first_is_dropped,
-    ten_thousand_callers_that_give_up_leave_nothing,
+    #[cfg(feature = "heavy")] ten_thousand_callers_that_give_up_leave_nothing,
 );
 
 simulated! {
@@ -224,6 +224,7 @@ async fn unpolled_caller_holds_up_no_other(store: TestStore) {
     .await;
 }
 
+#[cfg(feature = "heavy")]
 async fn ten_thousand_callers_that_give_up_leave_nothing(store: TestStore) {
     of_each_kind(&store, async |locks, kind| {
         let work = Work::that_waits();

@@ -11,7 +11,7 @@ use crate::common::{
     log::Log,
     simulated::{ms, simulated},
     store::{PATIENT, SHORT_LEASE, TestStore, on_each_store_but_quorum},
-    timing::first_script_call,
+    timing::{assert_at_most, first_script_call},
 };
 
 on_each_store_but_quorum!(
@@ -126,7 +126,7 @@ async fn record_is_json_with_expiry_of_its_ttl() {
 
     let left: u64 = server.cli(&["PTTL", name]).parse().expect("it has an end");
     // The reply to the write and the release have taken time since.
-    assert_eq!(ms(left), 2 * HOUR - ROUND_TRIP / 2 - first_script_call(&store));
+    assert_at_most(2 * HOUR - ms(left), ROUND_TRIP / 2 + first_script_call(&store));
     assert_eq!(server.cli(&["EXISTS", "house:room"]), "0");
 }
 

@@ -37,8 +37,8 @@ simulated! {
         waiter_behind_a_hung_computation_gets_contended,
         waiters_get_the_record_of_a_slow_holder,
         lone_caller_does_not_watch_a_slow_holder,
-        views_are_served_in_a_lasting_overload,
-        burst_is_no_outage,
+        #[cfg(feature = "heavy")] views_are_served_in_a_lasting_overload,
+        #[cfg(feature = "heavy")] burst_is_no_outage,
         late_second_request_is_no_outage,
         flight_computes_during_and_after_a_drain,
         caller_that_joins_late_gets_a_new_unrecordable_value,
@@ -334,6 +334,7 @@ async fn lone_caller_does_not_watch_a_slow_holder() {
 }
 
 /// The views need four times what the link carries, and a client waits for 1.5 s.
+#[cfg(feature = "heavy")]
 async fn views_are_served_in_a_lasting_overload() {
     let server = RedisServer::start();
     let view = async |locks: &LockManager, page: u64| {
@@ -357,6 +358,7 @@ async fn views_are_served_in_a_lasting_overload() {
 }
 
 /// The values need 4 s on this link, which is several attempts.
+#[cfg(feature = "heavy")]
 async fn burst_is_no_outage() {
     let server = RedisServer::start();
     let link = Proxy::with_bandwidth(server.port(), 5_000_000);

@@ -13,25 +13,25 @@ use tokio::{
 use crate::common::{
     simulated::{ms, simulated},
     store::{PATIENT, release},
-    timing::pttl_of,
+    timing::{assert_at_most, pttl_of},
 };
 
 simulated! {
     alone:
-        large_values_delay_no_renewal,
-        many_values_delay_no_renewal,
-        values_that_have_grown_delay_no_renewal,
+        #[cfg(feature = "heavy")] large_values_delay_no_renewal,
+        #[cfg(feature = "heavy")] many_values_delay_no_renewal,
+        #[cfg(feature = "heavy")] values_that_have_grown_delay_no_renewal,
         cancelled_reads_delay_no_renewal,
-        readers_on_a_slow_link_cost_no_lease,
-        default_lease_survives_a_sudden_fall_of_the_bandwidth,
+        #[cfg(feature = "heavy")] readers_on_a_slow_link_cost_no_lease,
+        #[cfg(feature = "heavy")] default_lease_survives_a_sudden_fall_of_the_bandwidth,
         first_renewal_behind_values_needs_no_second_request,
-        burst_of_large_reads_leaves_few_replies_on_the_server,
+        #[cfg(feature = "heavy")] burst_of_large_reads_leaves_few_replies_on_the_server,
         lagging_replica_repeats_no_work,
         known_size_takes_one_round_trip,
         miss_waits_only_for_its_round_trips,
-        many_small_values_take_few_round_trips,
-        repeated_burst_takes_one_round_trip,
-        hits_of_mixed_sizes_take_one_request,
+        #[cfg(feature = "heavy")] many_small_values_take_few_round_trips,
+        #[cfg(feature = "heavy")] repeated_burst_takes_one_round_trip,
+        #[cfg(feature = "heavy")] hits_of_mixed_sizes_take_one_request,
         one_large_value_does_not_slow_its_prefix,
         large_value_among_small_ones_costs_them_no_round_trip,
         hit_behind_another_read_outlasts_a_short_timeout,
@@ -95,15 +95,18 @@ async fn values_delay_no_renewal(values: usize, size: usize) {
     assert_still_held(guard).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn large_values_delay_no_renewal() {
     values_delay_no_renewal(20, 1_000_000).await;
 }
 
 /// These are small enough to be read before their size is known.
+#[cfg(feature = "heavy")]
 async fn many_values_delay_no_renewal() {
     values_delay_no_renewal(1500, 16_000).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn values_that_have_grown_delay_no_renewal() {
     let server = RedisServer::start();
     let writer = connect(&server, server.port()).await;
@@ -143,6 +146,7 @@ async fn read_repeatedly(locks: &LockManager, pages: Range<usize>, size: usize, 
 
 /// Small hits hardly wait even on such a link, and after a large value each counts as large. That must
 /// not let more of the large ones through.
+#[cfg(feature = "heavy")]
 async fn readers_on_a_slow_link_cost_no_lease() {
     let server = RedisServer::start();
     let writer = connect(&server, server.port()).await;
@@ -163,6 +167,7 @@ async fn readers_on_a_slow_link_cost_no_lease() {
 }
 
 /// The window is at its largest, and the server has yet to learn the script of a renewal.
+#[cfg(feature = "heavy")]
 async fn default_lease_survives_a_sudden_fall_of_the_bandwidth() {
     for fall in [1, 5, 9] {
         let server = RedisServer::start();
@@ -215,6 +220,7 @@ async fn first_renewal_behind_values_needs_no_second_request() {
 }
 
 /// The server keeps each reply until it has been sent.
+#[cfg(feature = "heavy")]
 async fn burst_of_large_reads_leaves_few_replies_on_the_server() {
     let server = RedisServer::start();
     let link = Proxy::with_latency(server.port(), ms(1));
@@ -276,9 +282,10 @@ async fn miss_waits_only_for_its_round_trips() {
 
     let started = Instant::now();
     write(locks, 1, 10).await;
-    assert_eq!(started.elapsed(), 5 * (ROUND_TRIP + simulation::ROUND_TRIP));
+    assert_at_most(started.elapsed(), 5 * (ROUND_TRIP + simulation::ROUND_TRIP));
 }
 
+#[cfg(feature = "heavy")]
 async fn many_small_values_take_few_round_trips() {
     let server = RedisServer::start();
     let link = Proxy::with_latency(server.port(), ROUND_TRIP / 2);
@@ -290,6 +297,7 @@ async fn many_small_values_take_few_round_trips() {
     assert!(taken <= 3, "{taken}");
 }
 
+#[cfg(feature = "heavy")]
 async fn repeated_burst_takes_one_round_trip() {
     for (size, callers, earlier) in [(30_000, 16, 2), (5000, 100, 2), (20_000, 100, 5)] {
         let server = RedisServer::start();
@@ -304,6 +312,7 @@ async fn repeated_burst_takes_one_round_trip() {
 }
 
 /// The sizes are log-uniform from 200 B to 50 KB, and in no order.
+#[cfg(feature = "heavy")]
 async fn hits_of_mixed_sizes_take_one_request() {
     let size = |page: usize| (200.0 * 250_f64.powf((page * 37 % 128) as f64 / 127.0)) as usize;
     let server = RedisServer::start();

@@ -1,5 +1,7 @@
 //! Records in the memory store.
 
+#![cfg(feature = "heavy")]
+
 use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, MemoryStore, SingleFlight};

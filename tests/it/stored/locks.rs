@@ -76,7 +76,6 @@ async fn fencing_tokens_rise_from_a_stored_fence_and_are_written_to_it() -> Outc
     Ok(())
 }
 
-#[cfg(feature = "serde")]
 #[test]
 fn fencing_token_is_serialized_as_an_integer() -> Outcome {
     let token: cache_lock::FencingToken = serde_json::from_str("8000000000000000")?;

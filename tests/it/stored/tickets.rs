@@ -53,7 +53,6 @@ async fn ticket_is_written_as_its_record_and_its_key() -> Outcome {
     Ok(())
 }
 
-#[cfg(feature = "serde")]
 #[test]
 fn ticket_is_serialized_as_its_text() -> Outcome {
     let stored = format!("\"{KEPT} order:7\"");

@@ -204,7 +204,7 @@ fn on_one_server() {
     check(&[&ON_A_QUORUM[..], &ON_ONE_SERVER].concat(), 1);
 }
 
-/// `scripts/test.sh` selects the stores by their modules.
+#[cfg(feature = "quorum")]
 mod quorum {
     #[test]
     fn test() {

@@ -72,6 +72,7 @@ fn lock_around_both_makes_their_order_safe() {
 }
 
 /// A check that is quadratic in these 100,000 locks would hang.
+#[cfg(feature = "heavy")]
 #[test]
 fn check_is_linear_in_the_number_of_locks() {
     let many = |prefix| (0..100_000).map(|id| LockKey::new(prefix).part(id)).collect::<Vec<_>>();

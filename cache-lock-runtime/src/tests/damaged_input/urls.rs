@@ -61,6 +61,7 @@ fn shown(url: &str) -> String {
 }
 
 /// After several mistakes, a password may look like any host name. So only the first must hide it.
+#[cfg(feature = "heavy")]
 #[test]
 fn damaged_url_shows_no_password() {
     let log = Log::default();

@@ -34,6 +34,7 @@ fn bulk(text: &str) -> Value {
     Value::BulkString(text.into())
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn durations() {
     for_seeds(SEEDS, |random| {
@@ -101,6 +102,7 @@ fn tickets() {
     });
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn records() {
     let found =

@@ -18,7 +18,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lock_model::{
+use test_support::lock_model::{
     Action, Config, Health, Inbox, Kinds, ManagerView, PhaseView, Request, Step, Token, View, trace,
 };
 

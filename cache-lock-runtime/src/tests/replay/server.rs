@@ -17,8 +17,10 @@ use std::{
     time::Duration,
 };
 
-use lock_model::{Config, LockView, Push as ModelPush, Response, ServedView, Times, Token, View};
 use redis::{Connection, PushInfo, Value};
+use test_support::lock_model::{
+    Config, LockView, Push as ModelPush, Response, ServedView, Times, Token, View,
+};
 use test_support::{PatternSubscriber, RedisServer};
 
 use crate::redis::wire::{
@@ -426,7 +428,7 @@ impl ReplayServer {
     /// the model's.
     fn reserved(
         &mut self,
-        block: Option<lock_model::Block>,
+        block: Option<test_support::lock_model::Block>,
         mut fencing_tokens: TokenRange,
     ) -> Result<bool, String> {
         let Some(block) = block else { return Ok(fencing_tokens.is_empty()) };
@@ -463,7 +465,7 @@ impl ReplayServer {
         tokens: &Tokens,
     ) -> Result<(), String> {
         for (manager, real) in (0..).zip(pushes) {
-            if after.managers[usize::from(manager)].inbox != lock_model::Inbox::Live {
+            if after.managers[usize::from(manager)].inbox != test_support::lock_model::Inbox::Live {
                 continue;
             }
 

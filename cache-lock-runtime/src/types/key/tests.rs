@@ -151,6 +151,7 @@ fn the_fence_lies_in_the_slot_of_the_lock_and_under_its_prefix() {
 
 /// All keys of up to five of these pieces, the names of records beside those, and the names
 /// beside them in turn.
+#[cfg(feature = "heavy")]
 #[test]
 fn no_two_records_have_the_same_name() {
     let pieces = ["", "a", ":", "{", "}", "{a}", ":fence", ":result", ":waiting"];

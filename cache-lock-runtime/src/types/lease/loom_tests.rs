@@ -49,6 +49,7 @@ fn exactly_one_of_release_and_loss_ends_a_lease() {
     });
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn shutdown_does_not_revive_a_lease() {
     loom::model(|| {

@@ -11,7 +11,7 @@ use crate::common::{simulated::ms, store::guarded};
 simulated! {
     alone:
         members_get_their_results_if_the_leader_exits_right_after_its_call,
-        slow_results_are_repeated_at_most_once,
+        #[cfg(feature = "heavy")] slow_results_are_repeated_at_most_once,
         large_results_are_not_repeated_while_writes_are_refused;
 }
 
@@ -103,6 +103,7 @@ async fn assert_repeated_at_most_once(call: JoinHandle<Pages>, proxy: &Proxy) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn slow_results_are_repeated_at_most_once() {
     for seconds in [2, 4, 8] {
         let server = RedisServer::start();

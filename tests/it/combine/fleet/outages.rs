@@ -8,16 +8,17 @@ use crate::common::simulated::ms;
 
 simulated! {
     alone:
-        stall_fails_no_call,
-        refused_writes_fail_no_call,
+        #[cfg(feature = "heavy")] stall_fails_no_call,
+        #[cfg(feature = "heavy")] refused_writes_fail_no_call,
         member_reads_its_group_when_its_inbox_opens,
         members_wait_for_a_leader_whose_record_expired_in_a_stall,
-        member_that_is_cut_off_gets_its_result_under_its_enclosing_lock,
-        member_gives_up_on_an_unreachable_server;
+        #[cfg(feature = "heavy")] member_that_is_cut_off_gets_its_result_under_its_enclosing_lock,
+        #[cfg(feature = "heavy")] member_gives_up_on_an_unreachable_server;
 }
 
 const STALL: Duration = Duration::from_secs(7);
 
+#[cfg(feature = "heavy")]
 async fn stall_fails_no_call() {
     assert_no_call_fails(async |_, proxy| {
         proxy.set_both(Fault::Hold);
@@ -28,6 +29,7 @@ async fn stall_fails_no_call() {
 }
 
 /// The members can still read, but their leader can neither renew nor finish its group.
+#[cfg(feature = "heavy")]
 async fn refused_writes_fail_no_call() {
     assert_no_call_fails(async |server, _| refuse_writes(server, ms(8000)).await).await;
 }
@@ -108,6 +110,7 @@ async fn members_wait_for_a_leader_whose_record_expired_in_a_stall() {
     assert_eq!(shop.groups(), [[1, 2]]);
 }
 
+#[cfg(feature = "heavy")]
 async fn member_that_is_cut_off_gets_its_result_under_its_enclosing_lock() {
     for runs_during_outage in [true, false] {
         let store = TestStore::redis();
@@ -139,6 +142,7 @@ async fn member_that_is_cut_off_gets_its_result_under_its_enclosing_lock() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn member_gives_up_on_an_unreachable_server() {
     for timeout in [ms(2000), ms(40_000)] {
         let store = TestStore::redis();

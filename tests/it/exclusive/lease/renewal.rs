@@ -22,10 +22,10 @@ simulated! {
         without_renewal_lease_ends,
         manual_extension_counts,
         manual_extension_and_renewal_go_together,
-        many_leases_stay_held,
+        #[cfg(feature = "heavy")] many_leases_stay_held,
         leases_that_end_while_they_are_renewed_leave_nothing;
     alone:
-        renewal_ends_with_release,
+        #[cfg(feature = "heavy")] renewal_ends_with_release,
         record_that_is_gone_is_noticed,
         first_mismatch_is_final;
 }
@@ -88,6 +88,7 @@ async fn wait_until_released(store: &TestStore, locks: &LockManager) {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn many_leases_stay_held(store: TestStore) {
     const LEASES: usize = 2000;
     let locks = store.manager().await;
@@ -134,6 +135,7 @@ async fn leases_that_end_while_they_are_renewed_leave_nothing(store: TestStore) 
     assert!(start.elapsed() < expire / 3, "no lease has had the time to expire");
 }
 
+#[cfg(feature = "heavy")]
 async fn renewal_ends_with_release() {
     for drops in [false, true] {
         let server = RedisServer::start();

@@ -26,7 +26,7 @@ on_each_store! {
     waiter_cancelled_during_its_request_leaves_nothing,
     waiter_cancelled_with_grant_leaves_nothing,
     waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing,
-    thousands_of_cancelled_waits_leave_nothing,
+    #[cfg(feature = "heavy")] thousands_of_cancelled_waits_leave_nothing,
 }
 
 async fn taken(locks: &LockManager) -> LockGuard {
@@ -140,6 +140,7 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(store: TestSto
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn thousands_of_cancelled_waits_leave_nothing(store: TestStore) {
     let (locks, holder) = (store.manager().await, store.manager().await);
     let guard = taken(&holder).await;

@@ -25,17 +25,18 @@ use crate::common::{
 
 simulated! {
     alone:
-        foreign_lock_is_waited_for,
+        #[cfg(feature = "heavy")] foreign_lock_is_waited_for,
         lock_without_end_is_reported,
-        poller_gets_its_turn_beside_manager,
-        poller_gets_its_turn_beside_two_managers,
-        poller_gets_its_turn_beside_two_callers;
+        #[cfg(feature = "heavy")] poller_gets_its_turn_beside_manager,
+        #[cfg(feature = "heavy")] poller_gets_its_turn_beside_two_managers,
+        #[cfg(feature = "heavy")] poller_gets_its_turn_beside_two_callers;
 }
 
 async fn manager(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server runs")
 }
 
+#[cfg(feature = "heavy")]
 async fn foreign_lock_is_waited_for() {
     let server = RedisServer::start();
     let locks = manager(&server).await;
@@ -144,15 +145,18 @@ async fn a_poller_gets_its_turn(managers: usize, each: usize) {
     wait_until_clean(&server).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn poller_gets_its_turn_beside_manager() {
     a_poller_gets_its_turn(1, 50).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn poller_gets_its_turn_beside_two_managers() {
     a_poller_gets_its_turn(2, 50).await;
 }
 
 /// The manager has no waiter of its own when it leaves the lock free.
+#[cfg(feature = "heavy")]
 async fn poller_gets_its_turn_beside_two_callers() {
     a_poller_gets_its_turn(2, 1).await;
 }

@@ -1,5 +1,7 @@
 //! Idle keys leave no state behind, and many held locks need few commands.
 
+#![cfg(feature = "heavy")]
+
 use std::time::Duration;
 
 use cache_lock::{LockGuard, LockManager};

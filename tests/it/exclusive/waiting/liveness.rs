@@ -30,8 +30,8 @@ simulated! {
     alone:
         crashed_holder_frees_lock_after_expire,
         listed_waiter_retries_every_second,
-        contended_lock_stays_free_four_times_a_second,
-        fair_lock_never_stays_free;
+        #[cfg(feature = "heavy")] contended_lock_stays_free_four_times_a_second,
+        #[cfg(feature = "heavy")] fair_lock_never_stays_free;
     [redis, cluster]:
         turn_ends_after_128_sections,
         turn_ends_after_10_ms;
@@ -147,6 +147,7 @@ async fn yields(options: LockOptions) -> Vec<Duration> {
         .collect()
 }
 
+#[cfg(feature = "heavy")]
 async fn contended_lock_stays_free_four_times_a_second() {
     let yields = yields(LONG).await;
 
@@ -157,6 +158,7 @@ async fn contended_lock_stays_free_four_times_a_second() {
     }
 }
 
+#[cfg(feature = "heavy")]
 async fn fair_lock_never_stays_free() {
     assert_eq!(yields(LONG.fair(true)).await, [Duration::ZERO; 0]);
 }

@@ -143,6 +143,7 @@ async fn lone_caller_reserves_one_fencing_token() {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_tokens_rise_between_managers() {
     let server = RedisServer::start();
@@ -166,6 +167,7 @@ async fn fencing_tokens_rise_between_managers() {
     assert!(fence <= time, "{fence} is ahead of the time {time}");
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_tokens_keep_rising_after_data_loss() {
     let server = RedisServer::start();
@@ -185,6 +187,7 @@ async fn fencing_tokens_keep_rising_after_data_loss() {
 
 /// Callers with incompatible leases each need a request. Each request reserves a fencing token for
 /// every waiter, so the tokens advance far faster than the clock.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocks_that_are_reserved_faster_than_time_goes_by() {
     let server = RedisServer::start();

@@ -19,7 +19,7 @@ simulated! {
         each_gets_lease_that_it_requests,
         each_waits_for_its_own_timeout;
     alone:
-        waiter_that_gives_up_leaves_list;
+        #[cfg(feature = "heavy")] waiter_that_gives_up_leaves_list;
 }
 
 const EXPIRES: [Duration; 5] = [
@@ -114,6 +114,7 @@ async fn one_section(locks: LockManager, options: LockOptions) {
 }
 
 /// The waiter's last request, at its deadline, does not join the waiting list.
+#[cfg(feature = "heavy")]
 async fn waiter_that_gives_up_leaves_list() {
     let store = TestStore::redis();
     let server = store.server().expect("it is one");

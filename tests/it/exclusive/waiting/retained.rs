@@ -16,7 +16,7 @@ use crate::common::{
 
 simulated! {
     alone:
-        refused_command_of_a_demanded_release_leaves_no_holder_without_record,
+        #[cfg(feature = "heavy")] refused_command_of_a_demanded_release_leaves_no_holder_without_record,
         caller_that_does_not_wait_is_refused_while_a_section_runs,
         manager_without_pushes_retains_nothing,
         manager_that_ends_leaves_nothing_retained,
@@ -36,6 +36,7 @@ pub(super) async fn manager(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server runs")
 }
 
+#[cfg(feature = "heavy")]
 async fn refused_command_of_a_demanded_release_leaves_no_holder_without_record() {
     let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
     let there = manager(&server).await;

@@ -1,5 +1,7 @@
 //! Each way to end each kind of lock counts a missing record exactly once, before any renewal.
 
+#![cfg(feature = "heavy")]
+
 use std::{future::pending, panic::AssertUnwindSafe, pin::pin};
 
 use cache_lock::{LockGuard, LockManager, LockOptions, OnDrop, SingleFlight};

@@ -18,21 +18,24 @@ use crate::common::{
 
 simulated! {
     alone:
-        contention_causes_no_loss,
-        cuts_cause_no_loss,
-        flushed_scripts_cause_no_loss,
+        #[cfg(feature = "heavy")] contention_causes_no_loss,
+        #[cfg(feature = "heavy")] cuts_cause_no_loss,
+        #[cfg(feature = "heavy")] flushed_scripts_cause_no_loss,
         late_push_causes_no_loss;
 }
 
+#[cfg(feature = "heavy")]
 async fn contention_causes_no_loss() {
     contend(|_, _| {}).await;
 }
 
+#[cfg(feature = "heavy")]
 async fn cuts_cause_no_loss() {
     contend(|_, proxy| proxy.cut()).await;
 }
 
 /// A request that lacks its script is repeated, so later requests overtake it.
+#[cfg(feature = "heavy")]
 async fn flushed_scripts_cause_no_loss() {
     contend(|server, _| drop(server.cli(&["SCRIPT", "FLUSH"]))).await;
 }

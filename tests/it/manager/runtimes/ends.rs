@@ -12,6 +12,7 @@ use crate::common::store::{PATIENT, TestStore};
 on_each_store_outside_of_tokio!(
     drop_outside_of_runtime_frees_lock,
     drop_in_panicking_task_frees_lock,
+    #[cfg(feature = "heavy")]
     drop_in_runtime_that_ends_frees_lock,
     drop_in_thread_that_ends_frees_lock,
 );

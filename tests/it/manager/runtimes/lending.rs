@@ -20,6 +20,7 @@ async fn borrow_socket(locks: &LockManager) {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[test]
 fn runtime_that_ends_during_a_write_breaks_no_connection() {
     let server = RedisServer::start();

@@ -1,5 +1,7 @@
 //! Another executor inside a tokio task, whose budget is then never refilled.
 
+#![cfg(feature = "heavy")]
+
 use std::{thread, time::Duration};
 
 use cache_lock::{LockError, LockManager};

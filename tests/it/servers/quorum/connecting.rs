@@ -251,7 +251,6 @@ async fn missing_features_are_named_and_retain_warns_once() {
         ("tickets", locks.adopt(&ticket, &PATIENT).await.map(drop)),
     ];
     errors.push(("tickets", guard.into_ticket().await.map(drop)));
-    #[cfg(feature = "serde")]
     {
         let flight = cache_lock::SingleFlight::new().record(Duration::from_secs(1));
         let value = locks.single_flight("rates", &flight, async || Ok::<_, LockError>(())).await;

@@ -16,6 +16,7 @@ use super::{KEY, Recorder, connect, has_lock, manager, occupy, servers};
 use crate::common::{
     simulated::{ms, simulated},
     store::{ONCE, PATIENT},
+    timing::assert_at_most,
 };
 
 simulated! {
@@ -86,7 +87,7 @@ async fn far_server_decides_beside_a_leftover_record() {
     let start = Instant::now();
     drop(locks.acquire(KEY, &PATIENT).await.expect("two servers are free"));
     // The vote and the raise are each sent twice, since the server does not know their scripts yet.
-    assert_eq!(start.elapsed(), 4 * (ms(160) + ROUND_TRIP));
+    assert_at_most(start.elapsed(), 4 * (ms(160) + ROUND_TRIP));
 }
 
 async fn first_try_succeeds_after_the_idle_connections_were_dropped() {

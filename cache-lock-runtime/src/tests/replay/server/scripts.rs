@@ -1,6 +1,6 @@
 //! Replays the model's own requests on the scripts, without the state machine.
 
-use lock_model::{Action, Config, Kinds, Request, Step, trace};
+use test_support::lock_model::{Action, Config, Kinds, Request, Step, trace};
 
 use std::sync::LazyLock;
 
