@@ -76,7 +76,9 @@ run_search() { # BREAK
 }
 
 run_quick() {
-    quick_tests -- --fail-fast || return 1
+    # The variable lets the test harness stop at its first failure. For the compiler, it would change the build.
+    local runner="target.'cfg(all())'.runner = ['env', 'RUSTC_BOOTSTRAP=1']"
+    quick_tests --config "$runner" -- -Z unstable-options --fail-fast || return 1
 }
 
 run_lab() { # BREAK
