@@ -53,7 +53,7 @@ in_copy() { # CARGO-ARGUMENT...
 
 # The bugs are in the runtime, so the tests of the attribute's compile errors cannot find them.
 quick_tests() { # ARGUMENT...
-    in_copy test --package={cache-lock-runtime,fork-tests,library-tests} --tests "$@"
+    in_copy test --package={cache-lock-runtime,fork-tests,library-tests} "$@"
 }
 
 # A broken program must not stay where the real one is expected.
@@ -64,7 +64,7 @@ build_program() { # NAME PROFILE DIRECTORY
 build() {
     case $finder in
     search) build_program simulation dev debug ;;
-    quick) quick_tests --quiet --no-run ;;
+    quick) quick_tests --lib --quiet --no-run ;;
     lab) build_program fault-lab release release ;;
     esac
 }
@@ -78,7 +78,12 @@ run_search() { # BREAK
 run_quick() {
     # The variable lets the test harness stop at its first failure. For the compiler, it would change the build.
     local runner="target.'cfg(all())'.runner = ['env', 'RUSTC_BOOTSTRAP=1']"
-    quick_tests --config "$runner" -- -Z unstable-options --fail-fast || return 1
+    local targets
+
+    # The unit tests find half of the bugs, and the others take much longer to build.
+    for targets in --lib '--test=*'; do
+        quick_tests "$targets" --config "$runner" -- -Z unstable-options --fail-fast || return 1
+    done
 }
 
 run_lab() { # BREAK

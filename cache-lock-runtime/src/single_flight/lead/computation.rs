@@ -40,10 +40,11 @@ pub(in crate::single_flight) struct Computation<'a> {
 /// If the call is dropped, the fields are dropped in their order. So the next waiter leads before the
 /// lock is released, and a drain finds a section until then.
 pub(super) enum Work<'a> {
-    /// `has_holder`: another caller has the lock, and may record the value meanwhile.
     Alone {
         section: Option<CloseOnDrop>,
         leader: Leader<'a>,
+        /// Another caller has the lock, and may record the value meanwhile.
+        #[cfg_attr(not(feature = "serde"), expect(dead_code))]
         has_holder: bool,
     },
     Locked {
