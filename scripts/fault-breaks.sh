@@ -81,7 +81,7 @@ run_quick() {
     local targets
 
     # The unit tests find half of the bugs, and the others take much longer to build.
-    for targets in --lib '--test=*'; do
+    for targets in --lib --tests; do
         quick_tests "$targets" --config "$runner" -- -Z unstable-options --fail-fast || return 1
     done
 }
