@@ -77,7 +77,8 @@ run_search() { # BREAK
 
 run_quick() {
     # The variable lets the test harness stop at its first failure. For the compiler, it would change the build.
-    local runner="target.'cfg(all())'.runner = ['env', 'RUSTC_BOOTSTRAP=1']"
+    # A bug may also make a test hang.
+    local runner="target.'cfg(all())'.runner = ['timeout', '300', 'env', 'RUSTC_BOOTSTRAP=1']"
     local targets
 
     # The unit tests find half of the bugs, and the others take much longer to build.
@@ -108,7 +109,7 @@ for break in "${breaks[@]}"; do
     { build && "run_$finder" "$break"; } >"$work/$break.txt" 2>&1 || status=$?
     # This also updates the files' modification times, so Cargo builds them again.
     patch --quiet --reverse --strip 1 --directory "$sources" <"tests/fault-lab/breaks/$break.patch"
-    if [ $status = 1 ] && find=$(grep -m 1 -E '^VIOLATION|^test .* FAILED$' "$work/$break.txt"); then
+    if [ $status = 1 ] && find=$(grep -m 1 -E '^VIOLATION|^test .* (FAILED|has been running for over 60 seconds)$' "$work/$break.txt"); then
         printf '%-32s found: %s\n' "$break" "$find"
     else
         printf '%-32s MISSED (exit code %d): see %s\n' "$break" $status "$work/$break.txt"
