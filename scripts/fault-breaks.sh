@@ -78,7 +78,7 @@ run_search() { # BREAK
 run_quick() {
     # The variable lets the test harness stop at its first failure. For the compiler, it would change the build.
     # A bug may also make a test hang.
-    local runner="target.'cfg(all())'.runner = ['timeout', '300', 'env', 'RUSTC_BOOTSTRAP=1']"
+    local runner="target.'cfg(all())'.runner = ['timeout', '--signal=KILL', '300', 'env', 'RUSTC_BOOTSTRAP=1']"
     local targets
 
     # The unit tests find half of the bugs, and the others take much longer to build.
