@@ -16,7 +16,7 @@ use crate::common::{
 simulated! {
     alone:
         #[cfg(feature = "heavy")] distant_process_waits_for_at_most_two_long_sections,
-        #[cfg(feature = "heavy")] set_without_a_rival_is_not_refused_during_its_own_yields,
+        set_without_a_rival_is_not_refused_during_its_own_yields,
         set_keeps_its_position_during_a_yield,
         poller_gets_a_lock_of_a_set_that_is_tried_in_a_loop;
     [memory, redis]: #[cfg(feature = "heavy")] rival_of_a_task_in_a_loop_gets_its_turn;
@@ -140,7 +140,6 @@ async fn rival_of_a_task_in_a_loop_gets_its_turn(store: TestStore) {
     }
 }
 
-#[cfg(feature = "heavy")]
 async fn set_without_a_rival_is_not_refused_during_its_own_yields() {
     let server = RedisServer::builder().user("polling", "word", "~* +@all -@pubsub").start();
 

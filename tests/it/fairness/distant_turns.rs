@@ -17,7 +17,7 @@ simulated! {
         #[cfg(feature = "heavy")] lone_caller_beside_many_busy_managers_is_served_within_the_default_timeout,
         #[cfg(feature = "heavy")] longer_turns_add_no_long_body_to_a_round_of_near_managers,
         #[cfg(feature = "heavy")] longer_turns_add_no_long_body_to_a_round_of_many_distant_managers,
-        #[cfg(feature = "heavy")] one_slow_section_makes_no_caller_of_its_process_time_out,
+        one_slow_section_makes_no_caller_of_its_process_time_out,
         #[cfg(feature = "heavy")] slow_first_section_makes_no_caller_of_its_process_time_out,
         #[cfg(feature = "heavy")] near_manager_keeps_its_share_beside_distant_ones,
         distant_queue_without_pushes_serves_its_callers_and_lets_pollers_in;
@@ -156,7 +156,6 @@ async fn run_with_slow_section(number: u32) {
     assert!(all[0].sections.get() > number + 16, "each caller has had a section since");
 }
 
-#[cfg(feature = "heavy")]
 async fn one_slow_section_makes_no_caller_of_its_process_time_out() {
     run_with_slow_section(100).await;
 }

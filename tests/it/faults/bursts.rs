@@ -32,7 +32,7 @@ use crate::common::{
 simulated! {
     alone:
         set_whose_reply_is_lost_is_taken_back_by_one_request,
-        #[cfg(feature = "heavy")] timeout_before_request_is_sent_is_reported_as_such,
+        timeout_before_request_is_sent_is_reported_as_such,
         #[cfg(feature = "heavy")] lock_whose_pass_was_not_sent_is_released,
         #[cfg(feature = "heavy")] releases_wait_their_turn_in_backlog,
         slow_server_gets_one_request,
@@ -180,7 +180,6 @@ async fn renewed_beside_burst(leases: usize, expire: Duration, callers: usize) {
     assert!(held.iter().all(|guard| !guard.is_lost()));
 }
 
-#[cfg(feature = "heavy")]
 async fn timeout_before_request_is_sent_is_reported_as_such() {
     const CALLERS: usize = 2_000;
     let (server, proxy, locks) = behind_proxy().await;

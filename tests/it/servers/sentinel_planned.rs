@@ -1,7 +1,5 @@
 //! `SENTINEL FAILOVER` with real sentinels: no lock is acquired on the primary that it replaces.
 
-#![cfg(feature = "heavy")]
-
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, SingleFlight};
@@ -77,6 +75,7 @@ async fn assert_not_paused(locks: &LockManager) {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_held_lock_is_granted_again() {
     let redis = ReplicatedRedis::start();
@@ -161,6 +160,7 @@ async fn records_kept_locks_and_invalidations_survive() {
     }
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_try_on_the_new_primary_succeeds_after_a_crash() {
     let redis = ReplicatedRedis::start();
@@ -180,6 +180,7 @@ async fn first_try_on_the_new_primary_succeeds_after_a_crash() {
 }
 
 /// The user has the rights that the manual lists.
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn abort_ends_the_pause() {
     let log = Log::record();
@@ -197,6 +198,7 @@ async fn abort_ends_the_pause() {
     assert_not_paused(&locks).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_of_another_service_pauses_nothing() {
     let redis = ReplicatedRedis::start();
@@ -211,6 +213,7 @@ async fn failover_of_another_service_pauses_nothing() {
     assert_not_paused(&locks).await;
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_without_the_right_keeps_its_subscription_and_follows_by_polling() {
     let log = Log::record();
@@ -238,6 +241,7 @@ async fn connect_during_failover(redis: &ReplicatedRedis) -> LockManager {
     connect(url).await
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_manager_is_paused_until_it_is_on_the_new_primary() {
     let log = Log::record();
@@ -258,6 +262,7 @@ async fn new_manager_is_paused_until_it_is_on_the_new_primary() {
     assert_eq!(log.count(leader.port(), "was aborted"), 0);
 }
 
+#[cfg(feature = "heavy")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stuck_sentinel_pauses_a_new_manager_once() {
     let log = Log::record();

@@ -14,7 +14,7 @@ use crate::common::{
 on_each_store!(value_is_kept, each_process_keeps_its_own);
 
 simulated! {
-    alone: #[cfg(feature = "heavy")] expired_value_is_dropped;
+    alone: expired_value_is_dropped;
 }
 
 async fn value_is_kept(store: TestStore) {
@@ -55,7 +55,6 @@ async fn error_is_not_kept() {
     }
 }
 
-#[cfg(feature = "heavy")]
 async fn expired_value_is_dropped() {
     let locks = LockManager::in_memory();
     let value = Arc::new(());

@@ -30,7 +30,7 @@ simulated! {
         known_size_takes_one_round_trip,
         miss_waits_only_for_its_round_trips,
         #[cfg(feature = "heavy")] many_small_values_take_few_round_trips,
-        #[cfg(feature = "heavy")] repeated_burst_takes_one_round_trip,
+        repeated_burst_takes_one_round_trip,
         #[cfg(feature = "heavy")] hits_of_mixed_sizes_take_one_request,
         one_large_value_does_not_slow_its_prefix,
         large_value_among_small_ones_costs_them_no_round_trip,
@@ -297,7 +297,6 @@ async fn many_small_values_take_few_round_trips() {
     assert!(taken <= 3, "{taken}");
 }
 
-#[cfg(feature = "heavy")]
 async fn repeated_burst_takes_one_round_trip() {
     for (size, callers, earlier) in [(30_000, 16, 2), (5000, 100, 2), (20_000, 100, 5)] {
         let server = RedisServer::start();

@@ -29,7 +29,7 @@ simulated! {
         lock_without_end_is_reported,
         #[cfg(feature = "heavy")] poller_gets_its_turn_beside_manager,
         #[cfg(feature = "heavy")] poller_gets_its_turn_beside_two_managers,
-        #[cfg(feature = "heavy")] poller_gets_its_turn_beside_two_callers;
+        poller_gets_its_turn_beside_two_callers;
 }
 
 async fn manager(server: &RedisServer) -> LockManager {
@@ -156,7 +156,6 @@ async fn poller_gets_its_turn_beside_two_managers() {
 }
 
 /// The manager has no waiter of its own when it leaves the lock free.
-#[cfg(feature = "heavy")]
 async fn poller_gets_its_turn_beside_two_callers() {
     a_poller_gets_its_turn(2, 1).await;
 }

@@ -19,7 +19,7 @@ use crate::common::{
 simulated! {
     alone:
         #[cfg(feature = "heavy")] contention_causes_no_loss,
-        #[cfg(feature = "heavy")] cuts_cause_no_loss,
+        cuts_cause_no_loss,
         #[cfg(feature = "heavy")] flushed_scripts_cause_no_loss,
         late_push_causes_no_loss;
 }
@@ -29,7 +29,6 @@ async fn contention_causes_no_loss() {
     contend(|_, _| {}).await;
 }
 
-#[cfg(feature = "heavy")]
 async fn cuts_cause_no_loss() {
     contend(|_, proxy| proxy.cut()).await;
 }
