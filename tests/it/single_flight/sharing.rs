@@ -1,7 +1,16 @@
 //! Which callers share a computation, and which do not.
 
-use cache_lock::{LockKey, SingleFlight, single_flight::Kind};
-use test_support::wait_until;
+use std::{
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
+    thread::{self, Thread},
+    time::Duration,
+};
+
+use cache_lock::{LockKey, LockManager, SingleFlight, single_flight::Kind};
+use serde::{Deserialize, Serialize};
+use test_support::{RedisServer, wait_until};
 
 use super::{LOCAL, LOCKED, RECORDED, Work, all, call, calling, sorted};
 use crate::common::{
@@ -116,4 +125,44 @@ async fn token_is_that_of_lock(store: TestStore) {
     assert!(token > before);
     let after = locks.acquire("room", &super::PATIENT).await.expect("it is free").token();
     assert!(after > token);
+}
+
+/// The thread that wakes a caller must not hold its value, or the caller would get a clone, and that
+/// thread would run the value's destructor.
+#[test]
+fn lone_caller_gets_the_value_that_it_has_read() {
+    #[derive(Deserialize, Serialize)]
+    struct Unshared;
+
+    impl Clone for Unshared {
+        fn clone(&self) -> Self {
+            panic!("the value is shared")
+        }
+    }
+
+    /// Gives the caller time to finish while the waking thread is still in `wake`.
+    struct Slow(Thread);
+
+    impl Wake for Slow {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+            thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    let server = RedisServer::start();
+    server.cli(&["SET", "room:{room}:result", "null"]);
+    let locks = LockManager::builder().connect_lazy(&server.url()).expect("the URL is valid");
+    let waker = Waker::from(Arc::new(Slow(thread::current())));
+
+    for _ in 0..5 {
+        let mut hit = pin!(locks.single_flight("room", &RECORDED, async || Err::<Unshared, _>(())));
+        let outcome = loop {
+            match hit.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(outcome) => break outcome,
+                Poll::Pending => thread::park(),
+            }
+        };
+        assert!(outcome.is_ok());
+    }
 }

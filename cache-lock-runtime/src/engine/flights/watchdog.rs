@@ -25,7 +25,7 @@ impl Leader<'_> {
     /// [`LEAD_TIMEOUT`], another caller may lead too.
     pub(crate) async fn watched<F: Future>(&self, step: F) -> F::Output {
         let watchdog = Arc::new(Watchdog {
-            flight: Arc::clone(&self.caller.flight),
+            flight: Arc::downgrade(&self.caller.flight),
             driver: Arc::clone(self.driver),
             task: Mutex::new(Waker::noop().clone()),
             alarm: Mutex::default(),
@@ -42,7 +42,9 @@ impl Leader<'_> {
 }
 
 struct Watchdog {
-    flight: Arc<Flight>,
+    /// The waking thread holds the watchdog for a moment. If that kept the flight alive, the leader would
+    /// have to clone its value, and the driver might run the value's destructor.
+    flight: Weak<Flight>,
     driver: Arc<Driver>,
     task: Mutex<Waker>,
     /// Set from a wake-up until the next poll.
@@ -79,8 +81,10 @@ struct OnAlarm(Weak<Watchdog>);
 
 impl Wake for OnAlarm {
     fn wake(self: Arc<Self>) {
-        if let Some(watchdog) = self.0.upgrade() {
-            watchdog.flight.free_lead(&watchdog.driver);
+        if let Some(watchdog) = self.0.upgrade()
+            && let Some(flight) = watchdog.flight.upgrade()
+        {
+            flight.free_lead(&watchdog.driver);
         }
     }
 }
