@@ -15,7 +15,7 @@ simulated! {
     alone:
         #[cfg(feature = "heavy")] locks_work_on_cluster_of_one_shard,
         #[cfg(feature = "heavy")] locks_work_on_server_that_only_replies_crossslot,
-        #[cfg(feature = "heavy")] locks_work_behind_proxy_that_replies_err_crossslot,
+        locks_work_behind_proxy_that_replies_err_crossslot,
         #[cfg(feature = "heavy")] locks_work_behind_sharding_proxy_that_refuses_hello,
         #[cfg(feature = "heavy")] locks_work_behind_sharding_proxy_that_the_url_declares;
 }
@@ -105,7 +105,6 @@ async fn locks_work_on_server_that_only_replies_crossslot() {
     assert_locks_work(&server.url_through(front.port()), &server).await;
 }
 
-#[cfg(feature = "heavy")]
 async fn locks_work_behind_proxy_that_replies_err_crossslot() {
     let server = RedisServer::start();
     let proxy = Proxy::checking_slots(&server);

@@ -16,7 +16,7 @@ use crate::common::{
 simulated! {
     alone:
         leases_of_different_lengths_share_a_request,
-        #[cfg(feature = "heavy")] releases_share_a_script_under_a_namespace;
+        releases_share_a_script_under_a_namespace;
 }
 
 const KEY: &str = "room";
@@ -52,7 +52,6 @@ async fn leases_of_different_lengths_share_a_request() {
     assert_eq!(held.iter().filter(|permit| permit.remaining() > LONG_LEASE).count(), 100);
 }
 
-#[cfg(feature = "heavy")]
 async fn releases_share_a_script_under_a_namespace() {
     let server = RedisServer::start();
     let builder = LockManager::builder().namespace("shop");
